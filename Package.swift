@@ -19,6 +19,8 @@ let strict: [SwiftSetting] =
         .enableExperimentalFeature("Lifetimes"),
         // Programs and tests are made of the same optimized objects: this costs neither speed nor time to build.
         .unsafeFlags(["-enable-testing"], .when(configuration: .release)),
+        // Enough to resolve a crash report, and an eighth quicker to compile than full debug information.
+        .unsafeFlags(["-Xfrontend", "-gline-tables-only"], .when(configuration: .release)),
     ] + (fuzzer == nil ? [] : [.unsafeFlags(["-sanitize=fuzzer"])])
     + (warningsAreErrors ? [.unsafeFlags(["-warnings-as-errors"])] : [])
 
@@ -41,17 +43,23 @@ let loadsPackedRelocations: Bool = {
     return !version.lexicographicallyPrecedes([2, 36])
 }()
 
+let quickLinker = LinkerSetting.unsafeFlags(["-use-ld=lld"])
+
 /// For programs: Swift's libraries within. Said to the linker alone, because tests load the libraries and share the objects.
 let alone: [LinkerSetting] = [
+    quickLinker,
     .unsafeFlags(
-        ["-static-stdlib", "-lCoreFoundation", "-l_FoundationICU", "-l_FoundationCShims", "-l_FoundationCollections"],
+        ["-static-stdlib", "-l_FoundationCShims", "-l_FoundationCollections"],
         .when(configuration: .release)),
     // Relocations and exported symbols stay in a node's memory: 3 MB, unless packed (which gold can't do) and left out.
     .unsafeFlags(
-        ["-use-ld=lld", "-Xlinker", "--no-export-dynamic"]
+        ["-Xlinker", "--no-export-dynamic"]
             + (loadsPackedRelocations ? ["-Xlinker", "-zpack-relative-relocs"] : []),
         .when(configuration: .release)),
 ]
+
+/// Crash reports name the build ID, and need a signal stack in every thread: see `CLinux/threads.c`.
+let crashReports: [LinkerSetting] = [.unsafeFlags(["-Xlinker", "--build-id", "-Xlinker", "--wrap=pthread_create"])]
 
 let argumentParser = Target.Dependency.product(name: "ArgumentParser", package: "swift-argument-parser")
 let deques = Target.Dependency.product(name: "DequeModule", package: "swift-collections")
@@ -78,7 +86,8 @@ func tests(_ name: String, _ dependencies: [Target.Dependency]) -> Target {
     .testTarget(
         name: "\(name)Tests", dependencies: [.byName(name: name), "TestSupport"] + dependencies,
         path: "Tests/Unit/\(name)Tests",
-        swiftSettings: strict + [.unsafeFlags(["-Onone"], .when(configuration: .release))])
+        swiftSettings: strict + [.unsafeFlags(["-Onone"], .when(configuration: .release))],
+        linkerSettings: [quickLinker])
 }
 
 /// The operating system, its libraries, and the formats on the wire.
@@ -131,8 +140,9 @@ let forwardingLayer: [Target] = [
     target("Forwarding/Names", ["Linux", "Netlink", "Simulation", "Topology", "Wire", deques, nioCore, nioPosix]),
     target(
         "Forwarding/Health",
-        ["CLinux", "FlowTables", "Linux", "Netlink", "TLS", "Topology", "Wire", nioCore, nioHTTP, nioPosix]),
-    target("Forwarding/Gateway", ["CLinux", "Linux", "Log", "Netlink", "Topology", "Wire", hashTrees], small),
+        ["CLinux", "FlowTables", "Linux", "Netlink", "TLS", "Topology", "Wire", nioCore, nioHTTP, nioPosix], compact),
+    target(
+        "Forwarding/Gateway", ["CLinux", "Fields", "Linux", "Log", "Netlink", "Topology", "Wire", hashTrees], small),
 ]
 
 /// The replicated log, the API and its client.
@@ -234,9 +244,9 @@ let programLayer: [Target] = [
     target(
         "Program/Command",
         [
-            "Answers", "Client", "Consensus", "Console", "Diagnosis", "Doctor", "Editing", "Endpoints", "Fields",
-            "Founding", "Gateway", "HTTP", "Lab", "Linux", "Log", "Machines", "Manifest", "Netlink", "Reachability",
-            "Store", "TLS", "Topology", "Wire", argumentParser, nioCore, nioHTTP, nioPosix,
+            "Answers", "CLinux", "Client", "Consensus", "Console", "Diagnosis", "Doctor", "Editing", "Endpoints",
+            "Fields", "Founding", "Gateway", "HTTP", "Lab", "Linux", "Log", "Machines", "Manifest", "Netlink",
+            "Reachability", "Store", "TLS", "Topology", "Wire", argumentParser, nioCore, nioHTTP, nioPosix,
         ], small),
     .target(name: "CInstaller", path: "Sources/Program/CInstaller", cSettings: strictC),
     target("Program/Installer", ["CInstaller", "Linux"], small),
@@ -246,7 +256,7 @@ let programLayer: [Target] = [
             "Answers", "Command", "Datapath", "Founding", "Gateway", "Installer", "Linux", "Log", "Manifest", "Node",
             "KubernetesLifecycle", "Runtimes", "Store", argumentParser,
         ],
-        path: "Sources/Program/selvage", swiftSettings: small, linkerSettings: alone),
+        path: "Sources/Program/selvage", swiftSettings: small, linkerSettings: alone + crashReports),
 ]
 
 let unitTests: [Target] = [

@@ -3,7 +3,7 @@ Name: selvage
 Version: %{selvage_version}
 Release: %{selvage_release}
 Summary: Virtual networks for small clusters
-License: Apache-2.0 AND LGPL-2.1-only AND LGPL-2.1-or-later AND MIT AND Unicode-3.0 AND GPL-3.0-or-later WITH GCC-exception-3.1
+License: Apache-2.0 AND LGPL-2.1-only AND LGPL-2.1-or-later AND MIT AND GPL-3.0-or-later WITH GCC-exception-3.1
 AutoReqProv: no
 Recommends: nftables
 Suggests: (bird or frr)

@@ -66,6 +66,10 @@ package struct CertificateFacts: Codable, Sendable {
 package struct KernelFacts: Codable, Sendable {
     /// Whether openvswitch answers; `nil` if the node is told not to use it.
     package var hasOpenVSwitch: Bool?
+    /// Modules of the kernel datapath that a host without a node can't load. A node reports them as alarms.
+    package var missingModules: [String]?
+    /// `nil` if it is unknown, or doesn't matter.
+    package var hasConntrackZones: Bool?
     /// The reason why the filters that close interfaces can't be added.
     package var filterFailure: String?
     /// Whether the filters weren't tried, because the user isn't root.

@@ -6,6 +6,7 @@ extension Judge {
         for host in hosts {
             let found =
                 Self.disk(of: host) + Self.certificate(of: host) + Self.filters(of: host) + Self.addresses(of: host)
+                + Self.kernelFeatures(of: host)
                 + (host.takenPorts ?? []).compactMap { Self.finding(of: $0, on: host) }
                 + host.interfaces.compactMap { Self.finding(of: $0, on: host.name) }
             for finding in found { add(finding) }
@@ -100,6 +101,24 @@ extension Judge {
                 remedy: kernel.lacksRights
                     ? "sudo selvage doctor" : "on \(host.name): modprobe -a sch_ingress cls_bpf cls_flower")
         ]
+    }
+
+    private static func kernelFeatures(of host: HostFacts) -> [Finding] {
+        func finding(_ reason: String, _ remedy: String) -> Finding {
+            Finding(.warning, .kernel, on: host.name, "kernel of \(host.name)", reason, remedy: remedy)
+        }
+        var found = (host.kernel?.missingModules ?? []).map { name in
+            finding(
+                "it can't load \(name), which the kernel datapath needs for full speed",
+                "on \(host.name): modprobe \(name), and check /etc/modprobe.d")
+        }
+        if host.kernel?.hasConntrackZones == false {
+            found.append(
+                finding(
+                    "it lacks CONFIG_NF_CONNTRACK_ZONES, so only one port can use the fast path",
+                    "install another kernel, or start the node with --datapath userspace"))
+        }
+        return found
     }
 
     /// Only a warning, because hosts behind NAT lack their address too.

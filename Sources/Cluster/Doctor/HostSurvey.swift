@@ -102,6 +102,10 @@ package struct HostSurvey: Sendable {
     /// Asks for openvswitch, and adds a node's filters to the loopback interface of a namespace that ends at once.
     private static func tryKernel() -> KernelFacts {
         var facts = KernelFacts(hasOpenVSwitch: (try? NetlinkSocket(protocol: 16).family("ovs_datapath")) != nil)
+        if facts.hasOpenVSwitch == true {
+            facts.missingModules = ([.vxlan] + KernelModule.forTracking).filter { $0.isMissing() }.map(\.rawValue)
+            facts.hasConntrackZones = try? ConntrackNetlink().hasZones()
+        }
         let namespace: NetworkNamespace
         do { namespace = try NetworkNamespace.make("the tc filter test") } catch {
             facts.filterFailure = "\(error)"

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import Consensus
-import Foundation
+import FoundationEssentials
+import Glibc
 import Store
 import TLS
 import Topology
@@ -56,6 +57,8 @@ package struct NodeDirectory: Sendable {
     package var snapshots: String { path + "/snapshots" }
     package var standInSocket: String { path + "/stand-in.sock" }
     package var interfacesFile: String { path + "/interfaces" }
+    /// See ``CrashRecord``.
+    package var crashesFile: String { path + "/crashes" }
     package var translatedSourcesFile: String { path + "/translated-sources.json" }
     /// The addresses of other hosts, which machines must not reach by a way out.
     package var hostAddressesFile: String { path + "/host-addresses.json" }

@@ -2,7 +2,6 @@
 import Answers
 import Client
 import Consensus
-import Foundation
 import Linux
 import NIOCore
 import NIOPosix

@@ -27,6 +27,7 @@ package struct Alarm: Hashable, Sendable {
         case removedAuthority = "removed-authority"
         case removedPasswords = "removed-passwords"
         // The node and its host.
+        case crash
         case job
         case host
         case datapath
@@ -64,11 +65,11 @@ package struct Alarm: Hashable, Sendable {
         case kubernetesNode = "kubernetes-node"
 
         /// Whether `cluster status` shows it too, and ends with 1. That excludes what is normal while a host is maintained,
-        /// and what is a tenant's matter.
+        /// what concerns only one host's speed or past, and what is a tenant's matter.
         package var isClusterAlarm: Bool {
             switch self {
             case .leader, .reserve, .tunnels, .keys, .withdrawn, .segment, .pool, .published, .expectation, .trial,
-                .metadata, .hostBridge, .snapshot:
+                .metadata, .hostBridge, .snapshot, .crash, .datapath:
                 false
             default: true
             }

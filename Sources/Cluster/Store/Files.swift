@@ -5,23 +5,17 @@ import Synchronization
 
 /// Access to small files. ``replace(_:_:mode:temporary:)`` is atomic.
 package enum Files {
-    /// Reads a file; `nil` if it doesn't exist.
-    package static func read(_ path: String) throws(SystemError) -> [UInt8]? {
+    /// Reads a file; `nil` if it doesn't exist. This blocks for as long as the disk does.
+    ///
+    /// - Parameter limit: bytes. A larger file is an error.
+    package static func read(_ path: String, limit: Int = 16 << 20) throws(SystemError) -> [UInt8]? {
         let file = open(path, O_RDONLY | O_CLOEXEC)
         if file < 0 {
             if errno == ENOENT { return nil }
             throw SystemError(errno, "read \(path)")
         }
         defer { close(file) }
-        var bytes: [UInt8] = []
-        var buffer = [UInt8](repeating: 0, count: 1 << 16)
-        while true {
-            let count = Glibc.read(file, &buffer, buffer.count)
-            if count < 0, errno == EINTR { continue }
-            if count < 0 { throw SystemError(errno, "read \(path)") }
-            if count == 0 { return bytes }
-            bytes += buffer[..<count]
-        }
+        return try readAll(from: file, name: path, limit: limit)
     }
 
     /// The size of a file in bytes; 0 if it doesn't exist.
@@ -47,7 +41,7 @@ package enum Files {
         let file = open(temporary, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, mode)
         if file < 0 { throw SystemError(errno, "write \(temporary)") }
         do throws(SystemError) {
-            try writeAll(bytes, file, temporary)
+            try writeAll(bytes, to: file, name: temporary)
             try sync(file, "write \(temporary)")
             close(file)
         } catch {
@@ -119,17 +113,5 @@ package enum Files {
             throw SystemError(ETIMEDOUT, action)
         }
         if code != 0 { throw SystemError(code, action) }
-    }
-
-    private static func writeAll(_ bytes: [UInt8], _ file: Int32, _ path: String) throws(SystemError) {
-        var at = 0
-        while at < bytes.count {
-            let result = bytes.withUnsafeBytes {
-                pwrite(file, $0.baseAddress?.advanced(by: at), bytes.count - at, off_t(at))
-            }
-            if result < 0, errno == EINTR { continue }
-            if result < 0 { throw SystemError(errno, "write \(path)") }
-            at += result
-        }
     }
 }

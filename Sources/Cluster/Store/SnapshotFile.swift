@@ -99,7 +99,9 @@ package enum SnapshotFile {
     }
 
     package static func read(_ path: String) throws -> (state: ClusterState, summary: Summary) {
-        guard let bytes = try Files.read(path) else { throw SystemError(2, "read \(path)") }
+        guard let bytes = try Files.read(path, limit: StoreLimits.snapshotBytes) else {
+            throw SystemError(2, "read \(path)")
+        }
         return try decode(bytes)
     }
 }

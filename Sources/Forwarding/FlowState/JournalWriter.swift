@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-import Foundation
+import FoundationEssentials
+import Glibc
 import Gossip
 import Linux
 import Log
@@ -87,7 +88,7 @@ package final class JournalWriter: Sendable {
     private static func clock() -> Journal.Clock {
         let boot = (try? String(contentsOfFile: "/proc/sys/kernel/random/boot_id", encoding: .utf8)) ?? ""
         return Journal.Clock(
-            boot: boot.trimmingCharacters(in: .whitespacesAndNewlines), offset: wallSeconds() * 1000 - uptime())
+            boot: boot.trimmed, offset: wallSeconds() * 1000 - uptime())
     }
 
     /// Opens the journal and restores its rows. Returns `nil` if the node must run without a journal.

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import CLinux
-import Foundation
+import FoundationEssentials
+import Glibc
 import Gossip
 import Linux
 import Synchronization

@@ -72,8 +72,8 @@ package struct KubernetesReconciler: Reconciler {
         var failure = session.watch?.failure ?? session.watch?.outbox.failure
         if session.watch == nil, !session.isRetired {
             do {
-                let client = try client(session.kubeconfig)
-                session.translator.apiServer = try client.serverAddress()
+                let client = try await client(session.kubeconfig)
+                session.translator.apiServer = try await client.serverAddress()
                 session.watch = ResourceWatch(client) { [runtime] in runtime.fire(Self.trigger)
                 }
             } catch { failure = "\(error)" }
@@ -106,8 +106,8 @@ package struct KubernetesReconciler: Reconciler {
         }
     }
 
-    private func client(_ kubeconfig: String?) throws -> KubernetesClient {
-        if let kubeconfig { return try KubernetesClient(kubeconfig: kubeconfig) }
+    private func client(_ kubeconfig: String?) async throws -> KubernetesClient {
+        if let kubeconfig { return try await KubernetesClient(kubeconfig: kubeconfig) }
         guard let apiServer else {
             throw MachineError(.invalid, "the leader", "isn't a pod in the cluster", "make this node a learner")
         }

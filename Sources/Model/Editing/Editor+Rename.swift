@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import Fields
 import Machines
+import Manifest
 import Topology
 import Wire
 

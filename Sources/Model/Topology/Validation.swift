@@ -10,7 +10,7 @@ package struct Problem: Error, Sendable, Equatable {
     package var reason: String
     package var remedy: String
     /// The link peer, service or mirror target that doesn't exist, if that is the problem. Not stored or sent.
-    var missingPort: PortPath?
+    package var missingPort: PortPath?
 
     package init(_ object: some CustomStringConvertible, _ reason: String, remedy: String) {
         self.object = object.description

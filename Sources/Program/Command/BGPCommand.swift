@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 import Answers
 import ArgumentParser
-import Foundation
+import FoundationEssentials
+import Glibc
 import Lab
 
 /// `selvage bgp`.

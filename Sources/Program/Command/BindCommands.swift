@@ -3,7 +3,7 @@ import Answers
 import ArgumentParser
 import Client
 import Fields
-import Foundation
+import FoundationEssentials
 
 /// Shared code of the commands that hypervisor hooks call when a machine starts, stops or moves.
 private enum Binding {

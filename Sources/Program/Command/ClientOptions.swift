@@ -2,8 +2,8 @@
 import ArgumentParser
 import Client
 import Fields
-import Foundation
 import Founding
+import Glibc
 import Lab
 import TLS
 

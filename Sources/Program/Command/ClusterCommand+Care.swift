@@ -3,7 +3,6 @@ import ArgumentParser
 import Client
 import Consensus
 import Fields
-import Foundation
 import Founding
 import Glibc
 import Store

@@ -3,8 +3,8 @@ import Answers
 import ArgumentParser
 import Client
 import Fields
-import Foundation
 import Founding
+import Glibc
 import Store
 import TLS
 

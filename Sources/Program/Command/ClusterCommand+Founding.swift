@@ -2,7 +2,6 @@
 import Answers
 import ArgumentParser
 import Fields
-import Foundation
 import Founding
 import Gateway
 import Glibc

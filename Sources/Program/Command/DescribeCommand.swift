@@ -3,7 +3,7 @@ import Answers
 import ArgumentParser
 import Client
 import Fields
-import Foundation
+import FoundationEssentials
 import Topology
 
 /// `selvage describe`.

@@ -1,11 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 import Answers
+import CLinux
 import Client
 import Diagnosis
 import Doctor
 import Fields
-import Foundation
+import FoundationEssentials
 import Founding
+import Glibc
 import Linux
 import Manifest
 import Store
@@ -56,7 +58,8 @@ struct DoctorBundle {
         // Not by renaming another file, because the name may be that of a pipe or a device.
         let number = open(file, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0o600)
         if number < 0 { throw SystemError(errno, "write \(file)") }
-        try FileHandle(fileDescriptor: number, closeOnDealloc: true).write(contentsOf: Data(text.utf8))
+        defer { close(number) }
+        try writeAll(text.utf8, to: number, name: file)
     }
 
     private static var versions: String {
@@ -125,9 +128,13 @@ struct DoctorBundle {
 
     private static func end(of file: String) throws -> [UInt8] {
         let start = max(Files.size(file), UInt64(logBytes)) - UInt64(logBytes)
-        let handle = try FileHandle(forReadingFrom: URL(filePath: file))
-        try handle.seek(toOffset: start)
-        let bytes = Array(try handle.read(upToCount: logBytes) ?? Data())
+        let number = open(file, O_RDONLY | O_CLOEXEC)
+        if number < 0 { throw SystemError(errno, "read \(file)") }
+        defer { close(number) }
+        var bytes = [UInt8](repeating: 0, count: logBytes)
+        let count = pread(number, &bytes, logBytes, off_t(start))
+        if count < 0 { throw SystemError(errno, "read \(file)") }
+        bytes.removeLast(logBytes - count)
         // A part of a line might have a part of a secret, which nothing would recognize.
         return start == 0 ? bytes : Array(bytes.drop { $0 != UInt8(ascii: "\n") })
     }
@@ -136,15 +143,22 @@ struct DoctorBundle {
         guard let program = SystemProgram.path("journalctl") else {
             throw Complaint("this host has no journalctl")
         }
-        let pipe = Pipe()
-        let end = pipe.fileHandleForWriting.fileDescriptor
+        var pipe: [Int32] = [-1, -1]
+        try SystemError.check(cl_pipe(&pipe), "create a pipe")
         let arguments = ["--unit=selvage", "--lines=\(DoctorLimits.logLines)", "--output=short-iso", "--no-pager"]
         // It ends with this thread, or with the command if it hangs.
-        let process = try Spawn(
-            program: program, arguments: ["journalctl"] + arguments, output: end, error: end, diesWithParent: true
-        ).start()
-        try pipe.fileHandleForWriting.close()
-        defer { waitpid(process, nil, 0) }
-        return Array(try pipe.fileHandleForReading.readToEnd() ?? Data())
+        let started = Result {
+            try Spawn(
+                program: program, arguments: ["journalctl"] + arguments, output: pipe[1], error: pipe[1],
+                diesWithParent: true
+            ).start()
+        }
+        close(pipe[1])
+        defer {
+            close(pipe[0])
+            if let process = try? started.get() { waitpid(process, nil, 0) }
+        }
+        _ = try started.get()
+        return try readAll(from: pipe[0], name: "the journal", limit: 64 * logBytes)
     }
 }

@@ -4,8 +4,8 @@ import ArgumentParser
 import Client
 import Diagnosis
 import Doctor
-import Foundation
 import Founding
+import Glibc
 import Linux
 import Store
 import Topology

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-import Foundation
+import Glibc
 import Linux
 import Store
 
@@ -9,17 +9,9 @@ enum FileArgument {
     static func isStandardOutput(_ path: String) -> Bool { path == "-" || path == "/dev/stdout" }
 
     static func read(_ path: String) throws -> [UInt8] {
-        guard path == "-" else {
-            guard let bytes = try Files.read(path) else { throw SystemError(ENOENT, "read \(path)") }
-            return bytes
-        }
-        var bytes: [UInt8] = []
-        while let chunk = try FileHandle.standardInput.read(upToCount: 1 << 20), !chunk.isEmpty {
-            guard bytes.count + chunk.count <= StoreLimits.snapshotBytes else {
-                throw SystemError(EFBIG, "read standard input")
-            }
-            bytes += chunk
-        }
+        let limit = StoreLimits.snapshotBytes
+        if path == "-" { return try readAll(from: STDIN_FILENO, name: "standard input", limit: limit) }
+        guard let bytes = try Files.read(path, limit: limit) else { throw SystemError(ENOENT, "read \(path)") }
         return bytes
     }
 

@@ -3,7 +3,8 @@ import Answers
 import ArgumentParser
 import Client
 import Fields
-import Foundation
+import FoundationEssentials
+import Glibc
 import Topology
 import Wire
 

@@ -4,7 +4,6 @@ import ArgumentParser
 import Client
 import Editing
 import Fields
-import Foundation
 import Manifest
 import Topology
 

@@ -3,8 +3,9 @@ import Answers
 import Client
 import Diagnosis
 import Doctor
-import Foundation
+import FoundationEssentials
 import Founding
+import Glibc
 import Lab
 import Linux
 import Store

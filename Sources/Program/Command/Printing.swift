@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-import Foundation
+import Glibc
+import Linux
 import Wire
 
 /// Prints one line, with control characters escaped.
@@ -18,10 +19,10 @@ func printVerbatim(_ text: String, terminator: String = "\n") { Swift.print(text
 func note(_ line: String) { note(lines: "\(line)") }
 
 func note(lines text: TerminalText, terminator: String = "\n") {
-    FileHandle.standardError.write(Data((text.description.hidingSecrets + terminator).utf8))
+    _ = writeOut(Array((text.description.hidingSecrets + terminator).utf8), to: STDERR_FILENO)
 }
 
 /// Writes without a buffer and without escaping. Returns false if that fails, as when the reader of a pipe has ended.
 func writeOut(_ bytes: [UInt8], to descriptor: Int32 = STDOUT_FILENO) -> Bool {
-    (try? FileHandle(fileDescriptor: descriptor).write(contentsOf: bytes)) != nil
+    (try? writeAll(bytes, to: descriptor, name: "the output")) != nil
 }

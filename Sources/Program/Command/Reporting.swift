@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import ArgumentParser
 import Client
-import Foundation
+import Glibc
 
 /// An error of a command, printed as is.
 struct Complaint: Error, CustomStringConvertible {

@@ -2,7 +2,8 @@
 import ArgumentParser
 import Client
 import Fields
-import Foundation
+import Glibc
+import Linux
 import NIOCore
 import Topology
 import Wire
@@ -44,7 +45,7 @@ struct WatchCommand: ReportingCommand {
         var fields: [String: String] = [:]
         for line in event.split(separator: "\n") {
             let parts = line.split(separator: ":", maxSplits: 1)
-            if parts.count == 2 { fields[String(parts[0])] = parts[1].trimmingCharacters(in: .whitespaces) }
+            if parts.count == 2 { fields[String(parts[0])] = parts[1].trimmed }
         }
         let data = fields["data"] ?? "{}"
         switch fields["event"] {
@@ -55,20 +56,22 @@ struct WatchCommand: ReportingCommand {
             throw Complaint(
                 "the watch ended: the key or certificate is no longer valid\n    ask an operator for a new one")
         case "put", "delete":
-            if output.format == .json { return say(data) }
+            if output.format == .json { return try say(data) }
             let object = try Value(json: Array(data.utf8))
-            if output.format == .yaml { return say((["---"] + object.yamlLines).joined(separator: "\n")) }
+            if output.format == .yaml { return try say((["---"] + object.yamlLines).joined(separator: "\n")) }
             let sign = fields["event"] == "put" ? "~" : "-"
             // Nodes of version 0.2 send the revision only as the event's id.
             let revision = object["revision"]?.text ?? fields["id"] ?? "?"
             let change = "\(revision)  \(sign) \(object["kind"]?.text ?? "") \(object["name"]?.text ?? "")"
             // Scripts read the short line.
             let details = output.format == .wide ? [object["time"]?.text, object["caller"]?.text] : []
-            say(([change] + details.compactMap(\.self)).joined(separator: "  ").escapingControlCharacters)
+            try say(([change] + details.compactMap(\.self)).joined(separator: "  ").escapingControlCharacters)
         default: break
         }
     }
 
     /// Writes a line unbuffered, even to a pipe or file.
-    private func say(_ line: String) { FileHandle.standardOutput.write(Data((line + "\n").utf8)) }
+    private func say(_ line: String) throws {
+        try writeAll((line + "\n").utf8, to: STDOUT_FILENO, name: "standard output")
+    }
 }

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import CInstaller
-import Foundation
+import Glibc
 import Linux
 
 /// The service manager that runs the node.
@@ -21,7 +21,7 @@ enum InitSystem {
     func definition(prefix: String) -> InstalledFile.Content {
         let template = String(cString: self == .systemd ? installer_systemd_unit() : installer_openrc_script())
         return .text(
-            template.replacingOccurrences(of: "@PREFIX@", with: prefix), mode: self == .systemd ? 0o644 : 0o755)
+            template.replacing("@PREFIX@", with: prefix), mode: self == .systemd ? 0o644 : 0o755)
     }
 
     /// The inverse of ``definition(prefix:)``, also for the units of earlier versions.

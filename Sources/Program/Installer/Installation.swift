@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-import Foundation
+import Glibc
 import Linux
 
 /// Why an installation can't be changed, and what to do about it.

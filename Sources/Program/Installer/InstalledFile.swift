@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import CInstaller
-import Foundation
+import Glibc
 
 /// One file of an installation. `selvage install`, `make install`, the deb and the rpm all use ``all(for:)``.
 struct InstalledFile {

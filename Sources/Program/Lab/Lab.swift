@@ -1,11 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 import CLinux
-import Foundation
+import FoundationEssentials
 import Founding
 import Glibc
 import Linux
 import Manifest
 import Topology
+import Wire
 
 /// A lab as the command line uses it: from outside its namespaces.
 package struct Lab: Sendable {
@@ -113,7 +114,7 @@ package struct Lab: Sendable {
         }
         if let startup = SupervisorStartup(line: text) { return startup }
         throw LabError(
-            text.isEmpty ? "the lab did not start" : text.trimmingCharacters(in: .newlines),
+            text.isEmpty ? "the lab did not start" : text.trimmed,
             (try? String(contentsOfFile: directory.log, encoding: .utf8)).flatMap {
                 $0.isEmpty ? nil : String($0.suffix(1000))
             } ?? "nothing was left behind")
@@ -127,9 +128,8 @@ package struct Lab: Sendable {
         for (name, wanted) in [
             ("kernel.unprivileged_userns_clone", "1"), ("kernel.apparmor_restrict_unprivileged_userns", "0"),
         ] {
-            let path = "/proc/sys/" + name.replacingOccurrences(of: ".", with: "/")
-            if let value = try? String(contentsOfFile: path, encoding: .utf8).trimmingCharacters(
-                in: .whitespacesAndNewlines),
+            let path = "/proc/sys/" + name.replacing(".", with: "/")
+            if let value = try? String(contentsOfFile: path, encoding: .utf8).trimmed,
                 value != wanted
             {
                 return LabError(

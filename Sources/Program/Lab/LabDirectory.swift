@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import Fields
-import Foundation
+import FoundationEssentials
 import Glibc
 import Linux
 import Topology
@@ -81,7 +81,7 @@ package struct LabDirectory: Sendable {
     func hostDevices(_ host: String) -> String { "\(namespaces)/devices.\(host)" }
     /// The namespace of a machine.
     package func machineNamespace(_ port: PortPath) -> String {
-        "\(namespaces)/" + port.description.replacingOccurrences(of: "/", with: ":")
+        "\(namespaces)/" + port.description.replacing("/", with: ":")
     }
 
     /// Creates the directory. Only this user can read it.

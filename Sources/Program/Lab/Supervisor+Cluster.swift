@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import Answers
 import CLinux
-import Foundation
+import FoundationEssentials
 import Founding
 import Glibc
 import Linux

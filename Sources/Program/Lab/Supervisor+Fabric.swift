@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import CLinux
-import Foundation
+import FoundationEssentials
 import Gateway
 import Glibc
 import Linux

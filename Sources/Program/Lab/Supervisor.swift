@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import Answers
 import CLinux
-import Foundation
+import FoundationEssentials
 import Founding
 import Glibc
 import Linux
@@ -108,7 +108,7 @@ package final class Supervisor: Sendable {
         }
     }
 
-    private func log(_ line: String) { FileHandle.standardError.write(Data((line + "\n").utf8)) }
+    private func log(_ line: String) { try? writeAll((line + "\n").utf8, to: STDERR_FILENO, name: "the log") }
 
     // MARK: - Building
 

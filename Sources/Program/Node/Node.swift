@@ -15,6 +15,7 @@ import HostStack
 import KubernetesController
 import KubernetesLifecycle
 import Linux
+import Log
 import Names
 import Netlink
 import OpenStack
@@ -29,6 +30,9 @@ package final class Node: Sendable {
     private let services: [any NodeService]
     private let reportThreads: ReportThreads
     private let server: APIServer
+
+    /// A controller may be stuck in a system call, such as a read from a hung mount.
+    private static let controllerStopSeconds: Int64 = 5
 
     package var name: String { context.identity.name }
 
@@ -88,14 +92,17 @@ package final class Node: Sendable {
         }
         let clocks = ClockService(name: name, replica: replica, rpc: rpc)
 
+        let crashes = CrashService(file: directory.crashesFile, alarms: alarms, fileThread: context.fileThread)
+
         reportThreads = try ReportThreads()
         let reports = NodeReports(
             replica: replica, agent: agent, runtime: runtime, refusals: RefusalLog(), applier: applier,
             flowState: flowState, gateway: gateway, vips: vips, machines: macs,
             exporter: FlowExporter(agent: agent, alarms: alarms), host: host, keys: keys, threads: reportThreads,
-            started: context.started)
+            started: context.started, crashes: crashes.record.count)
         let examiner = NodeExaminer(
-            replica: replica, agent: agent, rpc: rpc, keys: keys, identity: identity, configuration: configuration)
+            replica: replica, agent: agent, rpc: rpc, keys: keys, identity: identity, configuration: configuration,
+            isFallback: !context.causesOfFallback.isEmpty)
         let responder = NodeResponder(
             identity: identity, replica: replica, agent: agent, rpc: rpc, certificates: certificates,
             refusals: reports.refusals, hostThread: hostThread, applier: applier, host: host, boundary: boundary,
@@ -109,7 +116,7 @@ package final class Node: Sendable {
 
         services = [
             applier, keys, encryption, try DatapathRepairService(agent: agent, alarms: alarms, runtime: runtime),
-            boundary, hostBridges, vips,
+            boundary, hostBridges, vips, crashes,
             SNATPortService(replica: replica, agent: agent, hostThread: hostThread), flowState, stateKeys, dns, peers,
             try HealthCheckService(
                 replica: replica, agent: agent, runtime: runtime, flowState: flowState, peers: peers, applier: applier),
@@ -133,6 +140,9 @@ package final class Node: Sendable {
             EncryptionRolloutController(replica: replica, obstacles: encryption.obstacles),
             ExpectationController(replica: replica, threads: reportThreads, withoutFailures: agent.withoutFailures),
             ExposedSecretsController(replica: replica),
+            KernelModuleService(
+                agent: agent, alarms: alarms, choice: configuration.datapath,
+                causesOfFallback: context.causesOfFallback, restart: { context.onRestart.closure?() }),
             KubernetesReconciler(replica: replica, runtime: runtime, apiServer: configuration.kubernetesAPIServer),
             LostAddressController(name: name, replica: replica, file: identityFile, hostThread: hostThread),
             MemoryController(hostThread: hostThread),
@@ -205,7 +215,9 @@ package final class Node: Sendable {
         await reportThreads.close()
         await context.replica.retire()
         context.runtime.cancel()
-        await context.runtime.join()
+        if await within(seconds: Self.controllerStopSeconds, context.runtime.join) == nil {
+            Log.node.warning("a controller is still blocked after \(Self.controllerStopSeconds) s: stopping without it")
+        }
         await context.replica.close()
         context.agent.stopCollecting()
         for service in services.reversed() { service.stop() }

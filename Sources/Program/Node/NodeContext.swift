@@ -29,6 +29,8 @@ final class NodeContext: Sendable {
     /// Keeps the stand-in of an earlier run forwarding, if there is one.
     private let standIn: StandIn.Hold?
     let datapath: any EncryptingDatapath
+    /// The missing modules because of which `--datapath auto` chose the userspace datapath.
+    let causesOfFallback: [KernelModule]
     let agent: Agent
     let runtime: ControllerRuntime
     /// Gets the DNS and metadata requests that other servers have to answer, on packet threads.
@@ -78,7 +80,11 @@ final class NodeContext: Sendable {
         {
             encrypted.insert(address.family)
         }
-        datapath = try Self.openDatapath(configuration, encrypting: encrypted)
+        // A new node doesn't know its tunnels yet either. `KernelModuleService` checks them when it does.
+        let modules = replica.state.topology.tunnelModules(of: identity.name)
+        causesOfFallback =
+            configuration.datapath == .auto && KernelDatapath.isAvailable ? modules.filter { $0.isMissing() } : []
+        datapath = try Self.openDatapath(configuration, encrypting: encrypted, canTunnel: causesOfFallback.isEmpty)
         agent = try Agent(
             host: identity.name, datapath: datapath,
             boundary: try HostBoundary(file: configuration.directory.interfacesFile),
@@ -167,11 +173,11 @@ final class NodeContext: Sendable {
 
     /// Opens the configured engine.
     private static func openDatapath(
-        _ configuration: NodeConfiguration, encrypting families: Set<AddressFamily>
+        _ configuration: NodeConfiguration, encrypting families: Set<AddressFamily>, canTunnel: Bool
     )
         throws -> any EncryptingDatapath
     {
-        if configuration.datapath != .userspace {
+        if configuration.datapath != .userspace, canTunnel {
             do {
                 if configuration.datapath == .auto { try KernelDatapath.requireEncryption(in: families) }
                 return try KernelDatapath(name: KernelDatapath.standardName)

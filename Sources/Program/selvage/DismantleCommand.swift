@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 import ArgumentParser
 import Command
-import Foundation
+import FoundationEssentials
 import Founding
+import Glibc
 import Linux
 import Log
 import Node

@@ -64,6 +64,7 @@ struct NodeCommand: AsyncParsableCommand {
         let service = ServiceManager()
         Log.output.level = logLevel
         service.startLogging(format: logFormat)
+        service.startReportingCrashes(format: logFormat, countedIn: NodeDirectory(data).crashesFile)
         try await reporting {
             do { try await serve(service) } catch  where service.isPresent || logFormat == .json {
                 Log.node.error("\(error)")
@@ -110,6 +111,7 @@ struct NodeCommand: AsyncParsableCommand {
         let ending = await ends.first { _ in true } ?? .signal
         if case .signal = ending { service.notify("STOPPING=1") }
         Log.node.info("stopping")
+        try exitAfterStopDeadline()
         await node.stop()
         if case .restart(let outdated) = ending, !signal.hasCome { try startAgain(after: outdated) }
     }
@@ -129,6 +131,16 @@ private func raiseOpenFiles() {
     guard getrlimit(__rlimit_resource_t(RLIMIT_NOFILE.rawValue), &limit) == 0 else { return }
     limit.rlim_cur = min(limit.rlim_max, 65_536)
     setrlimit(__rlimit_resource_t(RLIMIT_NOFILE.rawValue), &limit)
+}
+
+/// Ends the process if its shutdown hangs, for example on a disk. The next start recovers as it does after a crash.
+private func exitAfterStopDeadline() throws {
+    let seconds: UInt32 = 30
+    _ = try NamedThread("sel-deadline") {
+        sleep(seconds)
+        Log.node.error("the node didn't stop within \(seconds) s, and exits anyway: check the disk with dmesg -T")
+        _exit(1)
+    }
 }
 
 /// Waits for SIGTERM or SIGINT, on a thread of its own because that blocks.

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import Answers
+import Founding
 import Glibc
 import Linux
 import Log
@@ -45,5 +46,21 @@ struct ServiceManager {
         } write: { line in
             _ = write(STDOUT_FILENO, line + "\n", line.utf8.count + 1)
         }
+    }
+
+    /// Formats the log line of a crash in advance, with the placeholders of ``CrashRecord``.
+    func startReportingCrashes(format: LogFormat, countedIn file: String) {
+        let output = LogOutput()
+        output.configure(format: format, isJournal: logsToJournal) {
+            "%T"
+        } write: { line in
+            CrashRecord.startRecording(in: file, format: line)
+        }
+        output.logger("node").error(
+            "the node crashed",
+            // The space makes the text format put quotes around the addresses.
+            metadata: [
+                "signal": "%S", "thread": "%N", "build": "%B", "stack": "%A% ", "version": "\(Founding.version)",
+            ])
     }
 }

@@ -8,7 +8,7 @@ package final class NamedThread: Sendable {
     private let id: UInt64
     private let isJoined = Atomic(false)
 
-    /// Starts `body` on a new thread with all signals blocked.
+    /// Starts `body` on a new thread with all signals blocked, except those of a crash.
     ///
     /// - Parameter name: up to 15 bytes, shown by `top -H`.
     package init(_ name: String, _ body: @escaping @Sendable () -> Void) throws(SystemError) {

@@ -11,7 +11,7 @@ package struct RouteNetlink: Sendable {
     /// Opens a socket in this thread's network namespace.
     package init() throws { socket = try NetlinkSocket(protocol: 0) }
 
-    private static let create: UInt16 = 0x400
+    static let create: UInt16 = 0x400
     private static let exclusive: UInt16 = 0x200
 
     func linkMessage(

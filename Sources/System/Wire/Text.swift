@@ -139,3 +139,12 @@ private func digitValue(_ byte: UInt8) -> UInt8? {
     default: nil
     }
 }
+
+extension StringProtocol {
+    /// The text without white space and line breaks at both ends.
+    package var trimmed: String {
+        var rest = drop(while: \.isWhitespace)
+        while rest.last?.isWhitespace == true { rest = rest.dropLast() }
+        return String(rest)
+    }
+}

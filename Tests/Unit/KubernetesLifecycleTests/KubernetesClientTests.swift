@@ -57,7 +57,7 @@ struct KubernetesClientTests {
         try write("config", kubeconfig(cluster: cluster + ", tls-server-name: api", user: "tokenFile: token"))
         try write("ca", Authority(commonName: "ca", from: 0, until: end).certificate.pem())
         try write("token", "old\n")
-        let client = try KubernetesClient(kubeconfig: directory + "/config")
+        let client = try await KubernetesClient(kubeconfig: directory + "/config")
         func status() async -> Int? {
             do { return try await client.send("GET", "/") == true ? 200 : nil } catch {
                 return (error as? KubernetesError)?.status

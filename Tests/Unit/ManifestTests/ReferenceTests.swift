@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import Fields
 import FoundationEssentials
+import Manifest
 import Testing
 import Topology
 

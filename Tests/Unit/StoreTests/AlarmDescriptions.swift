@@ -179,6 +179,15 @@ extension Alarm.Kind {
             * **Impact:** Anyone with that node's disk can read the passwords.
             * **Action:** Set new passwords on the BGP peers and in the manifest, then run `selvage apply`.
             """
+        case .crash:
+            """
+            * **Cause:** The node process crashed within the last 24 hours. The alarm counts all its crashes on this \
+            host.
+            * **Impact:** Until the node had restarted, the host accepted no new flows. With the userspace datapath, it \
+            forwarded nothing.
+            * **Action:** [Report the crash](../how-to/troubleshooting.md#a-node-crashes). To clear the alarm and reset \
+            the count, delete the file `crashes` in the node's data directory.
+            """
         case .job:
             """
             * **Cause:** A background [controller](../how-to/monitoring.md) (a reconciliation loop in the node) fails \
@@ -201,10 +210,13 @@ extension Alarm.Kind {
             """
         case .datapath:
             """
-            * **Cause:** This version of Selvage never raises this alarm. Its name appears only as a metric label, \
-            with the value 0.
-            * **Impact:** None.
-            * **Action:** Monitor the `host` alarm instead, which reports damage to the datapath.
+            * **Cause:** The kernel has `openvswitch`, but can't load another module that the kernel datapath needs. \
+            The alarm names the module.
+            * **Impact:** Without `nf_conntrack_netlink` or `nfnetlink_cttimeout`, tracked connections take the slow \
+            path. Without `vxlan`, `ip_gre` or `cls_flower`, the node switches to the userspace datapath. If you \
+            started it with `--datapath kernel`, the host's tunnels don't work instead.
+            * **Action:** Install the module or allow it in `/etc/modprobe.d`, then run `systemctl restart selvage`. \
+            Alternatively, start the node with `--datapath userspace`.
             """
         case .legs:
             """

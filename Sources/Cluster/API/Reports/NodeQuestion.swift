@@ -82,6 +82,8 @@ package protocol ReportSource: Sendable {
     /// Topology revision that the node forwards by.
     var revision: UInt64 { get }
     var uptimeSeconds: Double { get }
+    /// Crashes of earlier runs.
+    var crashes: Int { get }
     /// Reasons why the cluster refused to store the MACs of machines.
     var machineProblems: [PortPath: String] { get }
     var tunnelKeys: [InnerAddresses: KeyExchange.Status] { get }

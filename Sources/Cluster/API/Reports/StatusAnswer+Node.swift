@@ -23,6 +23,7 @@ extension StatusAnswer {
             host: agent.host, revision: node.revision, staleSeconds: replica?.leaderlessSeconds,
             datapath: agent.datapath.kind.rawValue, processID: getpid(), uptimeSeconds: node.uptimeSeconds, ports: [],
             problems: [])
+        crashes = node.crashes
         let down = Set(((try? LinkCache.links()) ?? []).filter { $0.flags & UInt32(IFF_RUNNING) == 0 }.map(\.name))
         let topology = agent.topology
         ports = agent.bindings().map {
@@ -52,6 +53,11 @@ extension StatusAnswer {
             )
         }
         self.warnings = topology.tunnelWarnings(at: agent.host)
+        if agent.datapath.tracker?.hasZones == false {
+            self.warnings?.append(
+                "the kernel lacks CONFIG_NF_CONNTRACK_ZONES, so only one port can use the fast path: install another kernel"
+            )
+        }
         let trials = node.replica.withState { $0.trials }.sorted { $0.key < $1.key }
         if !trials.isEmpty { unconfirmed = trials.map { UnconfirmedChange(revision: $0, confirmSeconds: $1.seconds) } }
         guard staleSeconds != nil else { return }

@@ -65,11 +65,12 @@ extension Agent {
     /// Updates the ports whose connections the datapath tracks. Returns the tags of those that changed.
     func reconcileTracking(_ control: inout Control) -> Set<Tag> {
         guard mayTrack.load(ordering: .relaxed) else { return [] }
+        let noTable = TrackingPlan.Zones.noTable(missingModules: datapath.missingTrackerModules.map(\.rawValue))
         let zones: TrackingPlan.Zones? = DroppedErrors.attempt("new connections take the slow path") {
-            guard let tracker = datapath.tracker else { return .noTable }
+            guard let tracker = datapath.tracker else { return noTable }
             return tracker.hasZones ? .many : .shared(hostNetworks: try RouteNetlink().addresses().map(\.network))
         }
-        control.tracking.plan = TrackingPlan(control.fabric, bound: control.numbers.keys, zones ?? .noTable)
+        control.tracking.plan = TrackingPlan(control.fabric, bound: control.numbers.keys, zones ?? noTable)
         let scope = control.tracking.plan.scope(state, isFull: control.tracking.isFull)
         collector?.follow(control.fabric, scope, control.replication)
         let old = exchange(&control.tracking.scope, with: scope)
@@ -97,11 +98,14 @@ extension Agent {
         let old = control.tracking.announced
         guard owners != old.owners || now > old.at + StateLimits.healthLifetimeNanoseconds / 10 else { return }
         control.tracking.announced = (owners, now)
+        // Only traces on other hosts read the finding.
+        let finding: MemberHealth.Finding =
+            control.tracking.scope.missingKernelFeatures.isEmpty ? .refused : .unreachable
         var entries = NewLogEntries()
         for owner in owners.union(old.owners) {
             let health =
                 owners.contains(owner)
-                ? MemberHealth(isUp: false, .refused, since: 0) : MemberHealth(isUp: true, .answered, since: 0)
+                ? MemberHealth(isUp: false, finding, since: 0) : MemberHealth(isUp: true, .answered, since: 0)
             _ = state.note(health, of: Tag.trackerMember, pool: owner, now: now, newEntries: &entries)
         }
         if !entries.isEmpty { control.replication?.replicate(entries, first: [], now: now) }

@@ -17,7 +17,7 @@ package struct TrackingPlan: Sendable {
 
     /// The zones of a datapath's table.
     package enum Zones {
-        case noTable
+        case noTable(missingModules: [String])
         /// Only zone 0, which also has the connections of the host with these networks.
         case shared(hostNetworks: [Prefix])
         case many
@@ -36,7 +36,9 @@ package struct TrackingPlan: Sendable {
             !topology.securityGroups.isEmpty || !topology.chains.isEmpty
             || fabric.routers.contains { $0.translation >= 0 }
         guard isNeeded else { return }
-        if case .noTable = zones {
+        if case .shared = zones { scope.missingKernelFeatures = ["CONFIG_NF_CONNTRACK_ZONES"] }
+        if case .noTable(let modules) = zones {
+            scope.missingKernelFeatures = modules
             scope.isFull = true
             return
         }

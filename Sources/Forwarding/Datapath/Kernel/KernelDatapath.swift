@@ -20,6 +20,7 @@ package final class KernelDatapath: Datapath, @unchecked Sendable {  // `control
     /// Whether upcalls are distributed by CPU; otherwise by port.
     package let dispatchesByCPU: Bool
     package let tracker: (any ConnectionTracker)?
+    fileprivate let missingModules: [KernelModule]
 
     let name: String
     let control: KernelControl
@@ -65,9 +66,8 @@ package final class KernelDatapath: Datapath, @unchecked Sendable {  // `control
         self.name = name
         control = try KernelControl()
         monitor = try? DatapathMonitor()
-        tracker = DroppedErrors.attempt("connections are slow without nf_conntrack_netlink and nfnetlink_cttimeout") {
-            try KernelTracker()
-        }
+        tracker = DroppedErrors.attempt("all tracked connections take the slow path") { try KernelTracker() }
+        missingModules = tracker == nil ? KernelModule.forTracking.filter { $0.isMissing() } : []
         // A CPU's upcalls go to one socket, so that packets of a flow keep their order.
         workers = try (0..<min(KernelDatapath.cpus, 8)).map { _ in try KernelWorker() }
         dispatchesByCPU = try KernelDatapath.open(name, control, workers)
@@ -312,4 +312,9 @@ package final class KernelDatapath: Datapath, @unchecked Sendable {  // `control
     }
 
     package func inheritedFlows() throws -> [InheritedFlow] { try state.withLock { _ in try control.inheritedFlows() } }
+}
+
+extension Datapath {
+    /// The kernel modules whose absence is the reason why ``tracker`` is `nil`.
+    package var missingTrackerModules: [KernelModule] { (self as? KernelDatapath)?.missingModules ?? [] }
 }

@@ -1,18 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
-import Foundation
+import Fields
 import Topology
 import Wire
 
 /// Parses JSON output of FRRouting's bgpd. Unexpected content is skipped.
 enum FRRAnswers {
-    private typealias Object = [String: Any]
-
-    private static func object(_ bytes: some Collection<UInt8>) -> Object? {
-        (try? JSONSerialization.jsonObject(with: Data(bytes))) as? Object
-    }
+    private static func parse(_ bytes: some Collection<UInt8>) -> Value { (try? Value(json: Array(bytes))) ?? .null }
 
     /// From zebra's `show evpn vni N json`.
-    static func isLayer3(_ answer: [UInt8]) -> Bool { object(answer)?["type"] as? String == "L3" }
+    static func isLayer3(_ answer: [UInt8]) -> Bool { parse(answer)["type"] == "L3" }
 
     // MARK: - Costs
 
@@ -34,17 +30,17 @@ enum FRRAnswers {
                 let prefix = try? Prefix(parsing: String(decoding: line[(first + 1)..<last], as: UTF8.self)),
                 let end = line.lastIndex(of: UInt8(ascii: "]")), end > start
             else { continue }
-            let paths = (try? JSONSerialization.jsonObject(with: Data(line[start...end]))) as? [Object] ?? []
-            guard let best = paths.first(where: { $0["bestpath"] as? Bool == true }) else { continue }
+            let paths = parse(line[start...end]).items
+            guard let best = paths.first(where: { $0["bestpath"] == true }) else { continue }
             // Confederation segments don't count, a set counts as one (RFC 5065 section 5.3, RFC 4271 section 9.1.2.2).
-            let path = best["path"] as? String ?? ""
+            let path = best["path"]?.asString ?? ""
             found[prefix] = cost(best, systems: path.split(separator: " ").filter { !$0.hasPrefix("(") }.count)
         }
         return (found, version)
     }
 
-    private static func cost(_ path: Object, systems: Int) -> UInt32 {
-        func number(_ name: String) -> UInt32? { (path[name] as? Int).map { UInt32(clamping: $0) } }
+    private static func cost(_ path: Value, systems: Int) -> UInt32 {
+        func number(_ name: String) -> UInt32? { path[name]?.asInteger.map { UInt32(clamping: $0) } }
         return routeCost(
             preference: number("locPrf") ?? 100, systems: UInt32(clamping: systems),
             metric: number("metric") ?? 0)
@@ -54,19 +50,19 @@ enum FRRAnswers {
 
     /// State of sessions, from `show bgp neighbors json`.
     static func peers(_ answer: [UInt8], _ peers: [BGPPeer]) -> [PeerStatus] {
-        let all = object(answer) ?? [:]
+        let all = parse(answer)
         return peers.map { peer in
             var status = PeerStatus(peer)
-            guard let said = all[peer.address.description] as? Object else { return status }
-            status.state = (said["bgpState"] as? String)?.lowercased() ?? status.state
+            guard let said = all[peer.address.description] else { return status }
+            status.state = said["bgpState"]?.asString?.lowercased() ?? status.state
             let isThere = status.state == "established"
-            if isThere { status.since = (said["bgpTimerUpEstablishedEpoch"] as? NSNumber)?.int64Value }
-            for case let family as Object in (said["addressFamilyInfo"] as? Object ?? [:]).values {
-                status.accepted += family["acceptedPrefixCounter"] as? Int ?? 0
-                status.announced += family["sentPrefixCounter"] as? Int ?? 0
+            if isThere { status.since = said["bgpTimerUpEstablishedEpoch"]?.asInteger.map(Int64.init) }
+            for family in said["addressFamilyInfo"]?.members.map(\.value) ?? [] {
+                status.accepted += family["acceptedPrefixCounter"]?.asInteger ?? 0
+                status.announced += family["sentPrefixCounter"]?.asInteger ?? 0
             }
             status.received = status.accepted
-            if let liveness = (said["peerBfdInfo"] as? Object)?["status"] as? String {
+            if let liveness = said["peerBfdInfo"]?["status"]?.asString {
                 status.liveness = liveness.lowercased()
             }
             if !isThere { status.problem = problem(said) }
@@ -76,25 +72,31 @@ enum FRRAnswers {
 
     /// Age of established sessions by address, milliseconds, from `show bgp l2vpn evpn summary json`.
     static func established(_ answer: [UInt8]) -> [String: Int] {
-        let all = object(answer)
-        let peers = all?["peers"] as? Object ?? (all?["l2VpnEvpn"] as? Object)?["peers"] as? Object ?? [:]
-        return peers.compactMapValues { value in
-            guard let said = value as? Object, said["state"] as? String == "Established" else { return nil }
-            return said["peerUptimeMsec"] as? Int
+        let all = parse(answer)
+        let peers = (all["peers"] ?? all["l2VpnEvpn"]?["peers"])?.members ?? []
+        var ages: [String: Int] = [:]
+        for peer in peers where peer.value["state"] == "Established" {
+            ages[peer.key] = peer.value["peerUptimeMsec"]?.asInteger
         }
+        return ages
     }
 
     /// Reason for a session being down.
-    private static func problem(_ said: Object) -> String? {
+    private static func problem(_ said: Value) -> String? {
         if said["prefixesConfigExceedMax"] != nil { return "it sent more routes than its limit" }
-        let due = said["lastResetDueTo"] as? String
-        let reason = said["lastNotificationReason"] as? String ?? said["lastShutdownDescription"] as? String
+        let due = said["lastResetDueTo"]?.asString
+        let reason = said["lastNotificationReason"]?.asString ?? said["lastShutdownDescription"]?.asString
         let words = [due, reason].compactMap { $0 }.filter { !$0.isEmpty }
         return words.isEmpty ? nil : words.joined(separator: ": ")
     }
 
     /// Number of routes that a peer sends, from `show bgp ipv4 unicast neighbors A prefix-counts json`.
     static func received(_ answer: [UInt8]) -> Int? {
-        (object(answer)?["ribTableWalkCounters"] as? Object)?["Adj-in"] as? Int
+        parse(answer)["ribTableWalkCounters"]?["Adj-in"]?.asInteger
     }
+}
+
+extension Value {
+    fileprivate var asInteger: Int? { if case .integer(let number) = content { number } else { nil } }
+    fileprivate var asString: String? { if case .string(let text) = content { text } else { nil } }
 }

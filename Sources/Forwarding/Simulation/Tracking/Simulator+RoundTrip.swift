@@ -27,11 +27,16 @@ extension Simulator {
         let server = portRecords[Int(index.value)]
         if scope.isFull || scope.crowded.contains(fabric.tag(client)) { return .full }
         if scope.strictTenants.contains(server.tenant) { return .tenant }
-        guard server.attachment == .remote else { return scope.zones[server.tag] == nil ? .port : nil }
+        guard server.attachment == .remote else {
+            if scope.zones[server.tag] != nil { return nil }
+            return scope.missingKernelFeatures.isEmpty ? .port : .kernel
+        }
         // Without an entry there, each first reply would have to ask for its rows.
         for (owner, obstacle) in [(fabric.hosts[Int(server.host)].tag, TrackingObstacle.full), (server.tag, .port)] {
             verdict.tags.append(.health(of: Tag.trackerMember, pool: owner))
-            if state.health(of: Tag.trackerMember, pool: owner)?.isUp == false { return obstacle }
+            if let health = state.health(of: Tag.trackerMember, pool: owner), !health.isUp {
+                return health.finding == .unreachable ? .kernel : obstacle
+            }
         }
         return nil
     }
@@ -142,6 +147,9 @@ extension Simulator {
         } else if let zone = scope.zones[sender.tag] {
             obstacle = attempt(packet, at: port, zone, Assumption(role: .opening))
             if obstacle == nil, verdict.tracking == nil { obstacle = .equalRoutes }
+        } else if !scope.missingKernelFeatures.isEmpty, fabric.isTrackable(port) {
+            return "slow path: the node tracks the connection, because this host's kernel lacks "
+                + scope.missingKernelFeatures.joined(separator: " and ")
         } else {
             obstacle = !scope.isAllowed ? .oldFormat : scope.strictTenants.contains(sender.tenant) ? .tenant : .port
         }

@@ -18,6 +18,8 @@ package struct TrackingScope: Sendable, Equatable {
     package var isAllowed = false
     /// Whether the table takes no new entries. Existing ones stay in use.
     package var isFull = false
+    /// The kernel modules or options whose absence leaves ports of this host without a zone.
+    package var missingKernelFeatures: [String] = []
     /// The zones of this host's ports by their tags, and the reverse.
     package var zones: [Tag: UInt16] = [:]
     package var ports: [UInt16: Tag] = [:]
@@ -67,6 +69,7 @@ package enum TrackingObstacle: String, Sendable {
     case oldFormat = "the cluster isn't upgraded yet"
     case otherPacket = "it isn't TCP or UDP without a VLAN tag"
     case port = "a port has a service chain, is in a stateful port group, or has no conntrack zone"
+    case kernel = "the kernel of the server's host lacks a conntrack feature; selvage status names it"
     case tenant = "a tenant has custom timeouts or low connection limits"
     case full = "a quota or a host's connection table is half full"
     case sourceNAT = "a router applies SNAT to it"

@@ -31,7 +31,7 @@ package struct Kubeconfig: Sendable, Equatable {
     var key: Source?
 
     init(server: String, authority: Source) throws {
-        // URLComponents needs ICU data for host names, which the program leaves out.
+        // URLComponents needs ICU for host names, which the program doesn't link.
         let parts = server.split(separator: "/").dropFirst().map(String.init)
         guard server.hasPrefix("https://"), let first = parts.first,
             let address = splitAddress(first) ?? splitAddress(first + ":443")

@@ -29,9 +29,9 @@ package struct KubernetesClient: Sendable {
     private let load: @Sendable () throws -> Kubeconfig
     private let cache = ContextCache()
 
-    package init(kubeconfig path: String) throws {
+    package init(kubeconfig path: String) async throws {
         load = { try Kubeconfig(Kubeconfig.Source.file(path).read(), path: path) }
-        _ = try connection(timeoutSeconds: 1)
+        _ = try await Self.fileThread.get().run { [self] in try connection(timeoutSeconds: 1) }
     }
 
     /// Uses the service account of the pod that this process runs in.
@@ -41,8 +41,8 @@ package struct KubernetesClient: Sendable {
         load = { [config] in config }
     }
 
-    func serverAddress() throws -> (address: IPAddress?, port: Int) {
-        let config = try load()
+    func serverAddress() async throws -> (address: IPAddress?, port: Int) {
+        let config = try await Self.fileThread.get().run(load)
         return (IPAddress(config.host), config.port)
     }
 

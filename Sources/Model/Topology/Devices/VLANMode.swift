@@ -39,7 +39,7 @@ extension VLANMode {
         ]
     }
 
-    var accessVLAN: UInt16 {
+    package var accessVLAN: UInt16 {
         get { if case .access(let id) = self { id } else { 0 } }
         set { self = .access(newValue) }
     }

@@ -6,7 +6,7 @@ import Wire
 package struct ObjectKey: Hashable, Sendable, Comparable, CustomStringConvertible {
     package let kind: ObjectKind
     /// The name's parts, from the tenant's place on; those that the kind doesn't have are empty.
-    let portPath: PortPath
+    package let portPath: PortPath
     private var first: String { portPath.device.tenant }
     private var second: String { portPath.device.name }
     private var third: String { portPath.name }

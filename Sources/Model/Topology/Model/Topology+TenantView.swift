@@ -24,3 +24,18 @@ extension Topology {
         return view
     }
 }
+
+extension Topology {
+    /// Ports of other tenants that the links, services and mirrors of some tenants lead to.
+    package func foreignPorts(usedBy tenants: Set<String>) -> Set<PortPath> {
+        var used: [PortPath] = []
+        for port in ports.values where tenants.contains(port.path.device.tenant) {
+            if let peer = port.peer { used.append(peer) }
+            for service in port.services { used += service.ports }
+        }
+        for mirror in mirrors.values where tenants.contains(mirror.path.tenant) {
+            if let port = mirror.target.port { used.append(port) }
+        }
+        return Set(used.filter { !tenants.contains($0.device.tenant) })
+    }
+}

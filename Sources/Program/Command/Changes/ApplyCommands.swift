@@ -2,7 +2,7 @@
 import Answers
 import ArgumentParser
 import Client
-import Foundation
+import FoundationEssentials
 import Manifest
 
 /// The files of `apply` and `diff`, which form one manifest.

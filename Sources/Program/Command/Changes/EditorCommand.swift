@@ -4,7 +4,8 @@ import ArgumentParser
 import Client
 import Editing
 import Fields
-import Foundation
+import FoundationEssentials
+import Glibc
 import Manifest
 import Topology
 

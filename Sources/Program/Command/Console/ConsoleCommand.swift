@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 import ArgumentParser
 import Client
-import Foundation
+import FoundationEssentials
+import Glibc
 import HTTP
 import Linux
 import NIOPosix
@@ -64,7 +65,7 @@ struct ConsoleCommand: ReportingCommand {
         guard ["BROWSER", "DISPLAY", "WAYLAND_DISPLAY"].contains(where: { variables[$0]?.isEmpty == false }) else {
             return nil
         }
-        let path = NSTemporaryDirectory() + "selvage-console-\(UUID().uuidString).html"
+        let path = FileManager.default.temporaryDirectory.path + "/selvage-console-\(UUID().uuidString).html"
         let file = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0o600)
         guard file >= 0 else { return nil }
         defer { close(file) }

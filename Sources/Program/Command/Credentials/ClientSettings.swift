@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import Fields
-import Foundation
+import FoundationEssentials
+import Glibc
 import Store
 
 /// The user's files in `~/.config/selvage`: `server.json` has the default server, and `remotes/NAME.json` a named remote.

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-import Foundation
+import Glibc
 import Manifest
+import Wire
 
 /// Reads the argument of an option that takes a credential: a file name, `-` for standard input, or the credential itself.
 enum CredentialSource {
@@ -9,7 +10,7 @@ enum CredentialSource {
 
     /// Whether the argument is PEM text or an access key.
     static func isValue(_ argument: String) -> Bool {
-        let fields = argument.trimmingCharacters(in: .whitespacesAndNewlines).split(separator: ".")
+        let fields = argument.trimmed.split(separator: ".")
         guard fields.count >= 3, fields[0] == "selvage", let secret = fields.last else {
             return argument.contains("-----BEGIN ")
         }
@@ -18,7 +19,7 @@ enum CredentialSource {
 
     static func read(_ argument: String, for option: String) throws -> String {
         let text = try isValue(argument) ? argument : argument == "-" ? standardInput.get() : file(argument, option)
-        return text.trimmingCharacters(in: .whitespacesAndNewlines)
+        return text.trimmed
     }
 
     private static func file(_ path: String, _ option: String) throws -> String {

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import Client
-import Foundation
+import FoundationEssentials
 import Linux
 import Store
 import TLS
@@ -67,7 +67,7 @@ struct ServerChoice: Codable {
 
     /// Splits a list of addresses, and adds the default port.
     private static func split(_ list: String) -> [String] {
-        list.pieces(between: ",").map { $0.trimmingCharacters(in: .whitespaces) }.map {
+        list.pieces(between: ",").map { $0.trimmed }.map {
             splitAddress($0) != nil ? $0 : IPAddress($0)?.family == .ipv6 ? "[\($0)]:7421" : "\($0):7421"
         }
     }

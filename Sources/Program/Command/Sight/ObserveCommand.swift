@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import Answers
 import ArgumentParser
-import Foundation
+import FoundationEssentials
 import Wire
 
 /// `selvage observe`.

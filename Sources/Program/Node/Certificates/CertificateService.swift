@@ -47,7 +47,7 @@ final class CertificateService: NodeService {
             guard replica.state.nodes[node]?.role == .voter else {
                 throw StoreRefusal.refused("only voters get the CA key", "promote the node")
             }
-            guard let key = try certificates.key(fingerprint) else { throw Certificates.noKey }
+            guard let key = try await certificates.key(fingerprint) else { throw Certificates.noKey }
             return key
         }
         router.handle(PeerCalls.signCertificate) { [self] pem, node in

@@ -3,7 +3,7 @@ import API
 import Answers
 import Consensus
 import Endpoints
-import Foundation
+import FoundationEssentials
 import Founding
 import Linux
 import Log
@@ -149,7 +149,9 @@ final class Certificates: Sendable {
 
     func hasKey(_ fingerprint: String) -> Bool { Files.size(directory.authorityKeyFile(fingerprint)) > 0 }
 
-    func key(_ fingerprint: String) throws -> [UInt8]? { try Files.read(directory.authorityKeyFile(fingerprint)) }
+    func key(_ fingerprint: String) async throws -> [UInt8]? {
+        try await thread.run { [directory] in try Files.read(directory.authorityKeyFile(fingerprint)) }
+    }
 
     /// Stores the key of an authority, as received from another voter.
     func keep(_ key: [UInt8], for record: AuthorityRecord) async throws {

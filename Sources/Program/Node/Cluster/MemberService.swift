@@ -2,7 +2,6 @@
 import Consensus
 import Controllers
 import Endpoints
-import Foundation
 import Founding
 import Linux
 import Log

@@ -20,14 +20,17 @@ final class NodeExaminer: NodeService {
     private let keys: TunnelKeyService
     private let identity: NodeDirectory.Identity
     private let configuration: NodeConfiguration
+    /// Whether the node uses the userspace datapath because a tunnel module is missing. That has its own alarm.
+    private let isFallback: Bool
     private let listener = ProbeListener()
     /// The examination in progress. Requests that come meanwhile share its result, which bounds probes and threads.
     private let current = Mutex<Task<HostFacts, Never>?>(nil)
 
     init(
         replica: Replica, agent: Agent, rpc: PeerClient, keys: TunnelKeyService, identity: NodeDirectory.Identity,
-        configuration: NodeConfiguration
+        configuration: NodeConfiguration, isFallback: Bool
     ) {
+        self.isFallback = isFallback
         (self.replica, self.agent, self.rpc) = (replica, agent, rpc)
         (self.keys, self.identity, self.configuration) = (keys, identity, configuration)
     }
@@ -107,7 +110,8 @@ final class NodeExaminer: NodeService {
         survey.include(state.topology, peerAddress: identity.peerAddress)
         survey.credentials = { (try directory.credential().certificate, try directory.authorities()) }
         survey.kernel = KernelFacts(
-            hasOpenVSwitch: configuration.datapath == .userspace ? nil : agent.datapath.kind == .kernel)
+            hasOpenVSwitch: configuration.datapath == .userspace ? nil : isFallback || agent.datapath.kind == .kernel)
+        survey.kernel?.hasConntrackZones = agent.datapath.tracker?.hasZones
         // A node that runs has its other ports.
         let lacksTunnel = await Blocking.run(seconds: 1) { [self] in agent.tunnelProblem != nil } ?? false
         survey.ports = HostSurvey.ports(

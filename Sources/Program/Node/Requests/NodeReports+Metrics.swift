@@ -29,6 +29,7 @@ extension NodeReports {
         text.counter(
             "selvage_node_uptime_seconds_total", "Seconds since the node started.",
             [.init(uptimeSeconds)])
+        text.counter("selvage_node_crashes_total", "Times that the node has crashed on this host.", UInt64(crashes))
         text.gauge("selvage_topology_revision", "Revision of the topology in use on this host.", revision)
         text.counter(
             "selvage_errors_total", "Operations that failed on this host. The log has samples of each kind.",

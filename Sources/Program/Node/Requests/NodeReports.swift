@@ -28,6 +28,7 @@ struct NodeReports: ReportSource {
     let threads: ReportThreads
     /// Monotonic nanoseconds.
     let started: UInt64
+    let crashes: Int
 
     var revision: UInt64 { applier.applied }
     var uptimeSeconds: Double { Double(monotonicNanoseconds() - started) / 1e9 }

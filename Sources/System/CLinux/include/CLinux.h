@@ -223,6 +223,11 @@ void cl_run_anywhere(void);
 void cl_run_soon(void);
 static inline void cl_prefetch_read(const void *address) { __builtin_prefetch(address); }
 
+// Installs a handler for fatal signals. See CrashRecord.swift.
+void cl_report_crashes(const char *format, const char *file);
+// Lets the calling thread receive those signals.
+void cl_unblock_crash_signals(void);
+
 // Maps a file of eight bytes for reading; NULL if it is no such file. Other processes may change the word at any time.
 const int64_t *cl_map_word(const char *path);
 int64_t cl_load_word(const int64_t *word);

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import Fields
+import Topology
 
 /// Devices and ports of other tenants that a manifest names. They join its topology while it is checked, and leave it afterwards.
 package struct Surroundings {
@@ -70,20 +71,5 @@ package struct Surroundings {
         guard let object, topology[object.key] == nil else { return }
         topology[object.key] = object
         borrowed.insert(object.key)
-    }
-}
-
-extension Topology {
-    /// Ports of other tenants that the links, services and mirrors of some tenants lead to.
-    func foreignPorts(usedBy tenants: Set<String>) -> Set<PortPath> {
-        var used: [PortPath] = []
-        for port in ports.values where tenants.contains(port.path.device.tenant) {
-            if let peer = port.peer { used.append(peer) }
-            for service in port.services { used += service.ports }
-        }
-        for mirror in mirrors.values where tenants.contains(mirror.path.tenant) {
-            if let port = mirror.target.port { used.append(port) }
-        }
-        return Set(used.filter { !tenants.contains($0.device.tenant) })
     }
 }

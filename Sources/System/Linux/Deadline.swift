@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-import Linux
 import Synchronization
 
 /// Runs a task, and gives up waiting for it after some seconds. The task is cancelled then, but needn't end.
@@ -33,7 +32,7 @@ package enum Blocking {
                     continuation.resume(returning: value)
                 }
                 guard running.add(1, ordering: .relaxed).newValue <= limit else { return finish(nil) }
-                do { _ = try NamedThread("sel-doctor") { finish(body()) } } catch { finish(nil) }
+                do { _ = try NamedThread("sel-blocking") { finish(body()) } } catch { finish(nil) }
             }
         } ?? nil
     }

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import Fields
+import Topology
 import Wire
 
 /// An item of a device's `links` in a manifest: short for two ports that are each other's peer.
