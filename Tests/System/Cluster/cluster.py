@@ -11,6 +11,8 @@ from logs import keep_logs
 
 # Multiplies timeouts, for emulated guests.
 SLOWNESS = int(os.environ.get("SLOWNESS", "1"))
+# The datapath of nodes that have a network namespace of their own.
+DATAPATH = os.environ.get("DATAPATH") or "userspace"
 # Signals that end a node for a fault of its own.
 CRASHES = {signal.SIGILL, signal.SIGTRAP, signal.SIGABRT, signal.SIGBUS, signal.SIGFPE, signal.SIGSEGV, signal.SIGSYS}
 
@@ -34,7 +36,7 @@ class UnixConnection(http.client.HTTPConnection):
         self.sock.connect(self.path)
 
 
-def wait_for(condition, seconds, what):
+def wait_for(condition, seconds, what, pause=0.02):
     end, last = time.monotonic() + seconds * SLOWNESS, None
     while True:
         try:
@@ -45,7 +47,7 @@ def wait_for(condition, seconds, what):
             last = error
         if time.monotonic() > end:
             raise AssertionError(f"{what} did not happen within {seconds} s") from last
-        time.sleep(0.02)
+        time.sleep(pause)
 
 
 class Cluster:
@@ -100,6 +102,13 @@ class Cluster:
         process = self.processes.pop(name)
         process.kill()
         assert -process.wait() not in CRASHES, f"{name} crashed by signal {-process.returncode}:\n{self.log(name)[-2000:]}"
+
+    def restart(self, name):
+        """Stops a node gracefully, and starts it again."""
+        process = self.processes[name]
+        process.terminate()
+        assert process.wait(60 * SLOWNESS) == 0, f"{name} exited with status {process.returncode}:\n{self.log(name)[-2000:]}"
+        self.start(name)
 
     def stop(self):
         # All end first, so that a crash of one leaves none behind.

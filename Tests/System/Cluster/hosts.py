@@ -3,7 +3,7 @@ import os
 import subprocess
 import sys
 
-from cluster import Cluster, Refused, wait_for
+from cluster import DATAPATH, Cluster, Refused, wait_for
 
 
 def isolate():
@@ -47,7 +47,7 @@ class Place:
 class Hosts(Cluster):
     """A cluster whose nodes are hosts 192.0.2.1, .2, ... with the ports and tunnels of real ones."""
 
-    def __init__(self, binary, directory, datapath="userspace"):
+    def __init__(self, binary, directory, datapath=DATAPATH):
         super().__init__(binary, directory)
         self.places, self.datapath = {}, datapath
 

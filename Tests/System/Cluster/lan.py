@@ -120,7 +120,7 @@ class LAN(hosts.Hosts):
     def apply(self, manifest):
         with open(f"{self.directory}/net.yaml", "w") as file:
             file.write(manifest if isinstance(manifest, str) else json.dumps(manifest))
-        return self.ask("n1", "apply", file.name, "--wait")
+        return self.ask("n1", "apply", file.name, "--wait", "--wait-seconds", "50")
 
     def cni(self, verb, host, name, bridge, interface="eth0", **runtime):
         """Calls the plugin as a runtime does, and returns the container."""
@@ -159,7 +159,7 @@ def play(scene, binary):
         with open(f"{directory}/resolv.conf", "w") as file:
             print(f"nameserver {ROUTER[4]}", file=file)
         subprocess.run(["mount", "--bind", file.name, "/etc/resolv.conf"], check=True)
-        lan = LAN(os.path.abspath(binary), directory, os.environ.get("DATAPATH", "userspace"))
+        lan = LAN(os.path.abspath(binary), directory)
         try:
             scene(lan)
         except BaseException:

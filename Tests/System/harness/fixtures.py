@@ -4,9 +4,11 @@ import tempfile
 from pathlib import Path
 
 import pytest
+from lan import LAN
 
 from harness.lab import Lab
-from harness.nodes import IsolatedCluster
+from harness.nodes import IsolatedCluster, private_switch
+from harness.settings import BINARY
 from harness.skips import require
 
 
@@ -34,3 +36,15 @@ def cluster(work):
     cluster = IsolatedCluster(work)
     yield cluster
     cluster.close()
+
+
+@pytest.fixture
+def lan(work):
+    """Hosts with one NIC each on a LAN with a router. Start them with `lan.build(count)`. The test runs on the LAN's switch."""
+    require("root", "namespaces", "ip", "nft")
+    with private_switch():
+        lan = LAN(str(BINARY), str(work))
+        try:
+            yield lan
+        finally:
+            lan.stop()

@@ -1,14 +1,30 @@
-"""The object behind the `cluster` fixture."""
+"""The objects behind the `cluster` and `lan` fixtures."""
 
+import contextlib
 import shlex
 import subprocess
 from pathlib import Path
 
 from cluster import Cluster
+from lan import LIBC
 
 from harness.settings import BINARY
 from harness.skips import USER_NAMESPACE
 from harness.waiting import wait_until
+
+CLONE_NEWNET = 0x40000000
+
+
+@contextlib.contextmanager
+def private_switch():
+    """Moves this thread, and what it starts, into a new network namespace with a bridge named `switch`."""
+    with open("/proc/thread-self/ns/net") as original:
+        assert LIBC.unshare(CLONE_NEWNET) == 0, "can't create a network namespace"
+        try:
+            subprocess.run(["sh", "-ec", "ip link set lo up; ip link add switch up type bridge"], check=True)
+            yield
+        finally:
+            assert LIBC.setns(original.fileno(), CLONE_NEWNET) == 0
 
 
 class IsolatedCluster(Cluster):

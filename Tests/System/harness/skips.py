@@ -55,6 +55,8 @@ def skipped_part(record_property):
 
 
 def reasons_of(report):
+    if hasattr(report, "wasxfail"):
+        return []
     if report.skipped:
         return [report.longrepr[2].removeprefix("Skipped: ")]
     return [reason for kind, reason in report.user_properties if kind == "skipped" and report.when == "call"]

@@ -1,0 +1,196 @@
+"""Selvage's side of the comparison: three hosts on a LAN, the upstream router's BGP sessions, and the events."""
+
+import re
+import subprocess
+from pathlib import Path
+
+from harness.waiting import wait_until
+from lan import host_address, sh
+
+from parity import manifest
+from parity.cases import ENTRY_HOST, SPARE_HOST
+from parity.plan import SERVICES
+from parity.site import Site
+
+# The upstream router sends a default route. It learns VIPs from the hosts, but reaches each provider router through that
+# router's first uplink. So a case always enters at the same host, and with two uplinks about half of its replies leave at another.
+UPSTREAM = f"""router id 192.0.2.254;
+protocol device {{}}
+protocol static {{ ipv4; route 0.0.0.0/0 blackhole; }}
+protocol static {{ ipv6; route ::/0 blackhole; }}
+protocol kernel {{ ipv4 {{ export where source = RTS_BGP; }}; }}
+protocol kernel {{ ipv6 {{ export where source = RTS_BGP; }}; }}
+template bgp common {{ local as {manifest.UPSTREAM_AS}; graceful restart; connect delay time 1; connect retry time 1; error wait time 1, 2; }}
+"""
+WAIT = ["--wait", "--wait-seconds", "50"]
+SESSION = "protocol bgp from common {{ neighbor {address} as {number}; ipv{family} {{ {policy}; }}; }}\n"
+
+
+class SelvageSite(Site):
+    def __init__(self, plans, lan):
+        super().__init__(plans)
+        self.lan = lan
+        self._captures = {}
+        self._sessions = 0
+
+    def build(self):
+        self.lan.build(3, far_serves=False)
+        self.router = self.lan.router
+        self._start_upstream()
+        for plan in self.plans:
+            self.add_outside_peer(plan)
+            if plan.case.path != "container-port":
+                self.workloads[plan] = self.new_workload(plan, 1, plan.workload, self.host(plan.case.workload_host), f"tap{plan.number}w")
+            if plan.case.peer_is_workload:
+                self.peers[plan] = self.new_workload(plan, plan.peer_network, plan.peer_addresses[0], self.host(ENTRY_HOST), f"tap{plan.number}p")
+        self._wait_for_nodes()
+        self.lan.apply(manifest.as_text(manifest.manifest_of(self.plans)))
+        for plan in self.plans:
+            if plan.case.path == "container-port":
+                self._start_container(plan)
+            elif (plan.case.path, plan.case.peer) == ("routed", "host"):
+                routes = [word for frontend in plan.frontends for word in ("--route", plan.network(frontend.address))]
+                self.lan.ask(ENTRY_HOST, "attach", f"{plan.tenant}/b", *routes)
+        self._wait_for_sessions()
+
+    def host(self, name):
+        return self.lan.places[name]
+
+    def plug_into_lan(self, place, name):
+        place.cable("eth0", None, name)
+        subprocess.run(["ip", "link", "set", name, "master", "switch", "up"], check=True)
+
+    def before_traffic(self):
+        self._merge({"log-early": manifest.logging_rule})
+        self._start_captures("capture-early")
+
+    def while_idle(self):
+        self._stop_captures()
+        self._merge({"log-late": manifest.logging_rule, "change": manifest.unrelated_change})
+        self._start_captures("capture-late")
+        for plan in self._with_event("migrate-workload"):
+            self._migrate(manifest.workload_port(plan), plan.case.workload_host, f"tap{plan.number}w")
+        for plan in self._with_event("migrate-peer"):
+            self._migrate(manifest.peer_port(plan), ENTRY_HOST, f"tap{plan.number}p")
+        if host := self.plans[0].case.restarted_host:
+            self.lan.restart(host)
+            self._wait_for_nodes()
+            self._wait_for_sessions()
+
+    def close(self):
+        self._end_capture_clients()
+        super().close()
+
+    def trace(self, plan, service, source):
+        """What `selvage trace` says about the first packet from this source address: forward or drop."""
+        case, frontend = plan.case, plan.frontends[0]
+        protocol, offset = SERVICES[service]
+        if case.is_outbound:
+            sender = manifest.workload_port(plan)
+        elif case.peer_is_workload:
+            sender = manifest.peer_port(plan)
+        elif case.peer in manifest.UPLINKS:
+            sender = f"provider/{case.peer}/{ENTRY_HOST}"
+        elif case.shares_nic:
+            sender = f"provider/lan/{ENTRY_HOST}"
+        elif case.path == "routed":
+            sender = f"{plan.tenant}/b/{ENTRY_HOST}"
+        else:
+            sender = "outside"
+        output = self.lan.ask(ENTRY_HOST, "trace", sender, frontend.address, protocol, str(frontend.port + offset), "from", source)
+        return re.search(r"^verdict +(\w+)", output, re.MULTILINE)[1]
+
+    def _with_event(self, event):
+        return [plan for plan in self.plans if plan.case.event == event]
+
+    def _start_upstream(self):
+        sessions = []
+        for peer, links in manifest.UPLINKS.items():
+            customers = [plan for plan in self.plans if plan.case.peer == peer]
+            for host, link in links.items() if customers else ():
+                self.host(host).cable(f"eth{link}", self.router, f"uplink{link}")
+                ipv4, ipv6 = manifest.uplink_interfaces(link, 1)
+                sh(self.router, f"ip link set uplink{link} up; ip address add {ipv4} dev uplink{link}; ip address add {ipv6} dev uplink{link} nodad")
+                sessions += [
+                    SESSION.format(address=address, number=manifest.PROVIDER_AS, family=family, policy="import none; export where source = RTS_STATIC")
+                    for family, address in manifest.uplink_addresses(link, 2).items()]
+            for plan in customers:
+                via = manifest.uplink_addresses(links[ENTRY_HOST], 2)[plan.family]
+                sh(self.router, "; ".join(f"ip route add {network} via {via}" for network in manifest.public_networks(plan)))
+        if any(plan.case.path == "bgp-vip" for plan in self.plans):
+            sessions += [
+                SESSION.format(address=host_address(1, family), number=manifest.HOST_AS, family=family, policy="import all; export none")
+                for family in (4, 6)]
+        self._sessions = len(sessions)
+        if sessions:
+            configuration = Path(self.lan.directory, "upstream.conf")
+            configuration.write_text(UPSTREAM + "".join(sessions))
+            self.router.run("bird", "-c", configuration, "-s", configuration.with_suffix(".sock"))
+
+    def _wait_for_sessions(self):
+        def established():
+            return self.router.run("birdc", "-s", f"{self.lan.directory}/upstream.sock", "show", "protocols").count("Established")
+
+        wait_until(lambda: not self._sessions or established() == self._sessions, "all BGP sessions", pause=0.25)
+
+    def _wait_for_nodes(self):
+        def is_ready(host):
+            tunnels = self.lan.get(host, "/v1/node/tunnels")[1]
+            return self.lan.get(host, "/readyz")[0] == 200 and [tunnel["state"] for tunnel in tunnels] == ["up", "up"]
+
+        for host in self.lan.processes:
+            wait_until(lambda host=host: is_ready(host), f"readiness and tunnels of {host}", pause=0.25)
+
+    def _start_container(self, plan):
+        mappings = [
+            {"protocol": protocol, "hostPort": frontend.port + offset, "containerPort": frontend.server_port + offset}
+            for frontend in plan.frontends for protocol, offset in SERVICES.values()]
+        self.workloads[plan] = self.lan.cni(
+            "ADD", plan.case.workload_host, f"workload-{plan.number}", f"{plan.tenant}/a", ips=[plan.workload], portMappings=mappings)
+        if plan.case.filter == "port-chain":
+            self.lan.ask(ENTRY_HOST, "set", "port", self._workload_port(plan), "inbound=filter", "outbound=filter", *WAIT)
+
+    def _workload_port(self, plan):
+        if plan.case.path != "container-port":
+            return manifest.workload_port(plan)
+        ports = self.lan.get(ENTRY_HOST, "/v1/ports")[1]["items"]
+        return next(port["name"] for port in ports if port["name"].startswith(manifest.workload_port(plan)))
+
+    def _merge(self, changes):
+        """Applies the changes of all cases whose event is a key of `changes`."""
+        tenants = {plan.tenant: change(plan) for event, change in changes.items() for plan in self._with_event(event)}
+        if tenants:
+            file = Path(self.lan.directory, "change.yaml")
+            file.write_text(manifest.as_text({"tenants": tenants}))
+            self.lan.ask(ENTRY_HOST, "apply", "--merge", str(file), *WAIT)
+
+    def _start_captures(self, event):
+        for plan in self._with_event(event):
+            port = self._captured_port(plan)
+            command = [self.lan.binary, "capture", port, "-w", f"{self.lan.directory}/{plan.tenant}.pcapng", "--socket", self.lan.socket(ENTRY_HOST)]
+            self._captures[plan] = subprocess.Popen(command, stdin=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True)
+        for capture in self._captures.values():
+            line = capture.stderr.readline()
+            assert "capturing" in line.lower(), line
+
+    def _captured_port(self, plan):
+        return manifest.peer_port(plan) if plan.case.peer_is_workload else self._workload_port(plan)
+
+    def _stop_captures(self):
+        """Hosts keep capturing for a few seconds after the client has gone."""
+        def is_captured(plan):
+            return "capture" in self.lan.ask(ENTRY_HOST, "trace", self._captured_port(plan), f"icmp to {plan.inner(1, 1)}")
+
+        plans = list(self._captures)
+        self._end_capture_clients()
+        wait_until(lambda: not any(map(is_captured, plans)), "the end of the captures", pause=0.5)
+
+    def _end_capture_clients(self):
+        while self._captures:
+            client = self._captures.popitem()[1]
+            client.terminate()
+            client.communicate()
+
+    def _migrate(self, port, host, interface):
+        self.host(host).run("ip", "link", "set", interface, "netns", str(self.host(SPARE_HOST).process.pid), "up")
+        self.lan.ask(ENTRY_HOST, "migrate", port, SPARE_HOST)
