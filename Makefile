@@ -2,10 +2,13 @@
 
 MAKEFLAGS += --no-print-directory
 
-CONFIG ?= release
+# `make unit` builds without optimization, and so recompiles only the files that an edit affects.
+CONFIG ?= $(if $(filter unit,$(MAKECMDGOALS)),debug,release)
 # The compiler takes a twelfth less time with this allocator. What it makes is the same.
 JEMALLOC = $(firstword $(shell ls /usr/lib/*/libjemalloc.so.2 2>/dev/null))
-BUILD = $(if $(JEMALLOC),LD_PRELOAD=$(JEMALLOC) MALLOC_CONF=thp:always )swift build -c $(CONFIG)
+BUILD = $(if $(JEMALLOC),LD_PRELOAD=$(JEMALLOC) MALLOC_CONF=thp:always )swift build -c $(CONFIG) $(BUILD_FLAGS)
+# Dependencies get no debug information. Package.swift gives our own targets line tables.
+BUILD_FLAGS = $(if $(filter release,$(CONFIG)),-debug-info-format none)
 BIN = .build/$(CONFIG)/selvage
 # Set where the binary is there and must not be built: by CI, and where `sudo make install` doesn't find the compiler.
 BUILT ?= $(if $(shell command -v swift),,$(wildcard $(BIN)))
@@ -22,17 +25,29 @@ ARGS ?=
 DEPTH ?=
 JOBS ?= auto
 RERUN ?=
-RESULTS = .build/test-results/$@
+DATAPATH ?=
+# DATAPATH=kernel runs a suite or a lab in a guest with a complete kernel. The guest is slow, so SLOWNESS multiplies timeouts.
+ifeq ($(DATAPATH),kernel)
+GUEST = Tests/System/Kernel/uml -c -m 8G -t 86400 env SLOWNESS=4
+GUEST_TARGETS = lab examples cluster hosts kubernetes parity
+ifneq ($(filter-out $(GUEST_TARGETS),$(MAKECMDGOALS)),)
+$(error DATAPATH=kernel works with these targets: $(GUEST_TARGETS))
+endif
+else ifneq ($(filter-out userspace,$(DATAPATH)),)
+$(error DATAPATH=$(DATAPATH): use kernel or userspace)
+endif
+RESULTS = .build/test-results/$@$(if $(GUEST),-kernel)
 # ONLY selects pytest cases, except where the cases are Swift's.
 SELECTION = $(if $(filter unit races,$@),,$(if $(ONLY),-k '$(ONLY)'))
-PYTEST = SELVAGE=$(BIN) SELVAGE_BUILD=.build/$(CONFIG) SELVAGE_RESULTS=$(RESULTS) SELVAGE_DEPTH=$(DEPTH) .ci/pytest Tests \
-	--verbose --numprocesses=$(JOBS) --dist=loadgroup --durations=10 --junitxml=$(RESULTS)/junit$(RERUN:%=-%).xml \
-	$(RERUN:%=--rerun=%) $(SELECTION) $(ARGS)
+PYTEST = SELVAGE=$(BIN) SELVAGE_BUILD=.build/$(CONFIG) SELVAGE_RESULTS=$(RESULTS) SELVAGE_DEPTH=$(DEPTH) \
+	$(GUEST) .ci/pytest Tests --verbose --numprocesses=$(JOBS) --dist=loadgroup --durations=10 \
+	--junitxml=$(RESULTS)/junit$(RERUN:%=-%).xml $(RERUN:%=--rerun=%) $(SELECTION) $(ARGS)
 # Each suite is the pytest marker of the same name.
 SUITES = lint unit sim compatibility cluster hosts examples docs console encryption mishaps package floors kernel kubernetes harness
-LONG_SUITES = upgrade operation integrations platforms guests fuzz races
+LONG_SUITES = parity upgrade operation integrations platforms guests fuzz races
 
-.PHONY: build help lab test test-system test-all tests $(SUITES) $(LONG_SUITES) faults budgets timing bench scale soak reference fuzzer deb static dist image test-image install uninstall clean need-root
+.PHONY: build help lab test test-system test-all tests $(SUITES) $(LONG_SUITES) faults budgets timing bench scale soak reference fuzzer deb static dist image test-image install uninstall clean need-root \
+	kubernetes-programs container-roots
 # Prerequisites are in order: first the check for root, then the packages, then the build.
 .NOTPARALLEL:
 
@@ -43,8 +58,8 @@ help:                ## this list
 	@sed -n 's/^\([a-z-]*\):[^#]*## /\1 /p' $(MAKEFILE_LIST) | awk '{ name = $$1; sub(/^ *[^ ]* /, ""); printf "  %-14s %s\n", name, $$0 }'
 
 lab: build           ## start the two-tenants lab and check it (LAB=FILE for another)
-	@$(BIN) lab down --lab $(basename $(notdir $(LAB))) >/dev/null 2>&1 || true
-	$(BIN) lab up $(LAB)
+	@$(if $(GUEST),true,$(BIN) lab down --lab $(basename $(notdir $(LAB)))) >/dev/null 2>&1 || true
+	$(GUEST) $(BIN) lab up $(LAB)
 
 test: setup-test tests                          ## lint, unit tests, short simulations, compatibility and a few labs; needs no root
 	$(PYTEST) -m quick
@@ -56,9 +71,10 @@ test-all: DEPTH = full
 test-all: need-root setup-test-all tests test-image  ## all tests at full depth with a new seed; RERUN=unfinished or RERUN=failed continues
 	$(if $(RERUN),,mkdir -p $(RESULTS) && echo $${SELVAGE_SEED:-$$(date +%s)0000} >$(RESULTS)/seed)
 	SELVAGE_SEED=$$(cat $(RESULTS)/seed) $(PYTEST)
+	SELVAGE_SEED=$$(cat $(RESULTS)/seed) $(MAKE) parity DATAPATH=kernel RERUN=
 
 lint: setup-test                                ## formatting and static checks
-unit: setup-test tests                          ## the Swift unit tests; CONFIG=debug rebuilds faster
+unit: setup-test tests                          ## the Swift unit tests, in an incremental debug build (CONFIG=release as in CI)
 sim: setup-test tests                           ## simulated clusters with faults, and planted bugs that they must find
 compatibility: setup-test build                 ## the interface and the stored data of released versions
 cluster: setup-test-system build                ## real nodes: bootstrap, failures, recovery, credentials, the systemd service
@@ -75,6 +91,7 @@ floors: setup-test-system tests
 kernel: need-root setup-test-system tests       ## the kernel datapath in User-Mode Linux
 kubernetes: need-root setup-test-system test-image  ## a real Kubernetes cluster of three nodes; needs micromamba or KUBE=DIR
 harness: setup-test build                       ## the test harness itself
+parity: need-root setup-test-system build       ## the same traffic through Selvage and through plain Linux (CASE=... replays one case)
 upgrade: setup-test-system build                ## rolling upgrades from each release under load
 operation: need-root setup-operation build      ## day-two procedures from the manual, Prometheus, WireGuard, the API under large changes
 integrations: need-root setup-integrations build  ## real podman, containerd, Docker, libvirt, LXD and OpenStack
@@ -83,10 +100,22 @@ guests: need-root setup-guests build            ## Debian hosts in QEMU
 fuzz: setup-test                                ## fuzz every parser for FUZZ_SECONDS (60)
 races: setup-test setup-build                   ## unit tests of Store, FlowState and Node under ThreadSanitizer
 
+# The guest has no network, so it can't download anything itself.
+ifdef GUEST
+$(GUEST_TARGETS): need-root setup-complete-kernel
+kubernetes: kubernetes-programs
+hosts cluster: container-roots
+endif
+kubernetes-programs:
+	@Tests/System/Kubernetes/programs >/dev/null
+container-roots:
+	@Tests/System/Integrations/root plain >/dev/null && Tests/System/Integrations/root trixie >/dev/null
+
 unit races: export SELVAGE_FILTER = $(ONLY)
 unit races fuzz: JOBS = 0
 # Show the output of tests that passed, too: it has counts and figures.
 unit sim floors operation timing: ARGS = -rA
+parity: ARGS = -rfEx
 $(SUITES):
 	$(PYTEST) -m '$@$(if $(DEPTH),, and not long)'
 $(LONG_SUITES):
@@ -115,7 +144,7 @@ fuzzer: setup-build  ## build the fuzzer
 	SELVAGE_FUZZER=$(FUZZER) swift build -c release --scratch-path .build-fuzz --product selvage-fuzz
 
 reference:           ## regenerate the CLI, alarm, manifest and metrics references in docs/reference
-	SELVAGE_WRITE_REFERENCE=1 $(MAKE) unit ONLY='ReferenceTests|ReportTests'
+	SELVAGE_WRITE_REFERENCE=1 $(MAKE) unit CONFIG=$(CONFIG) ONLY='ReferenceTests|ReportTests'
 	Packaging/cli-reference $(BIN) >docs/reference/cli.md
 
 deb: build           ## Debian packages of Selvage and of its Neutron driver, in .build/deb
@@ -126,7 +155,7 @@ deb: build           ## Debian packages of Selvage and of its Neutron driver, in
 static: build        ## a static binary that runs on any Linux, in .build/static
 	Packaging/link-static .build/$(CONFIG) $(STATIC) $(LIBRARIES:%=-L %)
 
-dist: setup-dist static    ## the files of a release in .build/dist: tarball, rpm, debs, licenses and checksums
+dist: setup-dist static    ## the files of a release in .build/dist: tarball, rpm, debs, debug symbols, licenses and checksums
 	@rm -rf .build/dist
 	Packaging/dist $(BIN) $(STATIC) .build/dist
 
@@ -135,7 +164,7 @@ image: setup-image static  ## a container image, as the OCI archive .build/image
 
 # A test job of CI gets the image with the binary, and has no object files to link.
 test-image: build
-	$(if $(and $(BUILT),$(wildcard .build/image/selvage.tar)),@true,$(MAKE) image)
+	$(if $(and $(BUILT),$(wildcard .build/image/selvage.tar)),@true,$(MAKE) image DATAPATH=)
 
 install: build       ## install to PREFIX under DESTDIR, without restarting the service
 	$(BIN) install --files-only --prefix '$(PREFIX)' --root '$(or $(DESTDIR),/)'

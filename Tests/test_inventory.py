@@ -12,6 +12,7 @@ TESTS = ROOT / "Tests"
 SUPPORT = {
     ".": "conftest.py",
     "System/harness": "*.py",
+    "System/parity": "*.py",
     "System/Cluster": "build-release checks.py cluster.py formats.py hosts.py lan.py logs.py old_commands.py pings.py shop.py "
                       "host_site.py proxmox.py servers.py timing.py",
     "System/Console": "console.py forms.py run stage.py",
@@ -19,7 +20,7 @@ SUPPORT = {
     "System/Guests": "adoption.sh balancing.sh bench.sh boot doctor.sh founding.sh image kubernetes.sh lib.sh mishaps.sh "
                      "neighbors.sh tracking.sh traffic.sh",
     "System/Integrations": "burst cloud.py guest keystone pod rack.py root token-proxy within",
-    "System/Kernel": "lib.sh uml",
+    "System/Kernel": "complete-kernel lib.sh uml",
     "System/Kubernetes": "api.py boot configure generator.py isolate networks.py oracle.py probes.py programs scenes.py scenes_*.py "
                          "mock_*.py testbed.py workloads.py",
     "System/Lab": "boundary.py crossings.py echo.py eventually.sh forge.py frames.py hosts.py lib.sh pairs.sh "

@@ -3,11 +3,11 @@
 import os
 import re
 
-from harness.processes import run
+from harness.processes import WHEN_IDLE, run
 from harness.settings import SEED, SIMULATOR, by_depth
 from pytest import mark
 
-pytestmark = [mark.sim, mark.alone]
+pytestmark = [mark.sim, mark.background]
 SEEDS = int(os.environ.get("SEEDS", by_depth(500, 20_000)))
 FLOW_SEEDS = int(os.environ.get("FLOW_SEEDS", by_depth(30, 1000)))
 SHORT_RUNS = {"raft": 100, "flows": 4, "keys": 50, "tracking": 4}
@@ -21,7 +21,7 @@ def first_seed(model):
 
 
 def simulate(model, *options):
-    return run(SIMULATOR, *([] if model == "raft" else [f"--{model}"]), *options)
+    return run(*WHEN_IDLE, SIMULATOR, *([] if model == "raft" else [f"--{model}"]), *options)
 
 
 def search(model, first, seeds):

@@ -6,13 +6,13 @@ from harness.scripts import case, scripts
 from harness.settings import SEED, by_depth
 from pytest import mark
 
-pytestmark = [mark.cluster, mark.heavy]
+pytestmark = mark.cluster
 
 
 @scripts(
     case("Cluster/life.py", marks=[mark.exclusive("port-17500"), mark.needs("curl", "openssl", "python:prometheus_client")]),
     case("Cluster/clients.py", marks=[mark.quick, mark.exclusive("port-17700"), mark.needs("curl", "openssl")]),
-    case("Cluster/kill.py", "--writes", os.environ.get("WRITES", "2000"), "--seed", SEED, marks=[mark.exclusive("port-17700")]),
+    case("Cluster/kill.py", "--writes", os.environ.get("WRITES", "2000"), "--seed", SEED, marks=[mark.heavy, mark.exclusive("port-17700")]),
 )
 def test_on_loopback(script):
     script.run()
@@ -20,26 +20,26 @@ def test_on_loopback(script):
 
 @mark.needs("namespaces")
 @scripts(
-    case("Cluster/analysis.py", **by_depth({}, {"TOPOLOGIES": 200})),
-    case("Cluster/balancing.py"),
-    case("Cluster/balancing.py", "churn", name="balancing-churn", **by_depth({}, {"COUNT": 200_000})),
+    case("Cluster/analysis.py", marks=[mark.heavy], **by_depth({}, {"TOPOLOGIES": 200})),
+    case("Cluster/balancing.py", marks=[mark.heavy]),
+    case("Cluster/balancing.py", "churn", name="balancing-churn", marks=[mark.heavy], **by_depth({}, {"COUNT": 200_000})),
     case("Cluster/blocking.py"),
     case("Cluster/clocks.py"),
     case("Cluster/commands.py"),
     case("Cluster/credentials.py"),
-    case("Cluster/dense.py", marks=[mark.needs("root")]),
+    case("Cluster/dense.py", marks=[mark.heavy, mark.needs("root")]),
     case("Cluster/doctor.py"),
-    case("Cluster/exits.py", **by_depth({}, {"ROUNDS": 100})),
-    case("Cluster/outside.py"),
+    case("Cluster/exits.py", marks=[mark.heavy], **by_depth({}, {"ROUNDS": 100})),
+    case("Cluster/outside.py", marks=[mark.heavy]),
     case("Cluster/published.py"),
     case("Cluster/disks.py"),
     case("Cluster/renumber.py", *by_depth([], ["full"])),
     case("Cluster/small.py"),
-    case("Cluster/tenants.py"),
+    case("Cluster/tenants.py", marks=[mark.heavy]),
     case("Cluster/upgrade.py", name="restart"),
     case("Kubernetes/mocked.py", "watches", name="kubernetes-watches", marks=[mark.needs("openssl", "nft")]),
-    case("Kubernetes/mocked.py", "forwarding", name="kubernetes-forwarding", POLICY_SETS=3, marks=[mark.long, mark.needs("openssl", "nft")]),
-    case("Cluster/outside.py", "crowd", name="outside-crowd", marks=[mark.long]),
+    case("Kubernetes/mocked.py", "forwarding", name="kubernetes-forwarding", POLICY_SETS=3, marks=[mark.long, mark.heavy, mark.needs("openssl", "nft")]),
+    case("Cluster/outside.py", "crowd", name="outside-crowd", marks=[mark.long, mark.heavy]),
 )
 def test_in_namespaces(script):
     script.run()

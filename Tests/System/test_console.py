@@ -6,7 +6,7 @@ from pytest import mark
 
 
 @mark.console
-@mark.alone
+@mark.heavy
 @mark.needs("namespaces", "chromium")
 def test_all_scenes():
     run(SYSTEM / "Console/run", "console", BINARY, SELVAGE_SEED=SEED)

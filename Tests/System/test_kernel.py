@@ -1,5 +1,6 @@
 """The kernel's openvswitch datapath. Each case boots User-Mode Linux, which has one slow CPU and so gets wider bounds."""
 
+from harness.guest import guest_settings
 from harness.processes import run
 from harness.scripts import case, scripts
 from harness.settings import BINARY, SEED, SYSTEM, UNIT_TESTS, by_depth
@@ -42,36 +43,36 @@ def test_without_xfrm(script):
     case("Cluster/dense.py"),
     case("Lab/connections.sh"),
     case("Lab/frames.sh", marks=[mark.long]),
-    case("Lab/migrate.sh", MOST=100, marks=[mark.long]),
+    case("Lab/migrate.sh", marks=[mark.long]),
     case("Lab/sight.sh", "traffic", marks=[mark.long]),
-    case("Lab/tracking.sh", ZONES="no", TABLE="own", FLOWS=1000, COUNT=300),
+    case("Lab/tracking.sh", ZONES="no", TABLE="own"),
 )
 def test_lab(script):
-    script.run(prefix=UML, DATAPATH="kernel")
+    script.run(prefix=UML, DATAPATH="kernel", **guest_settings(script))
 
 
 @mark.long
 @scripts(
-    case("Lab/asymmetric.sh", MOST=5),
-    case("Lab/balance.sh", LEAST=200),
-    case("Lab/evpn.sh", MOST=400, SLOW=1000),
-    case("Lab/gateways.sh", BFD=250, HOLD=9, STILL=1000, QUICK=3000, SLOW=4000, EVERY=20, CONNECTIONS=4),
-    case("Lab/mirrors.sh", OFFERED=6, LIMIT=2),
+    case("Lab/asymmetric.sh"),
+    case("Lab/balance.sh"),
+    case("Lab/evpn.sh"),
+    case("Lab/gateways.sh"),
+    case("Lab/mirrors.sh"),
     case("Lab/multicast.sh"),
     case("Lab/nexthops.sh"),
-    case("Lab/promises.sh", RATE=8, PROMISED=4),
-    case("Lab/qos.sh", EGRESS=6, INGRESS=4, OFFERED=12, FREE=8, CHANGED=9),
-    case("Lab/records.sh", LEAST=2400),
-    case("Lab/segments.sh", MOST=250),
-    case("Lab/services.sh", MOST=100),
-    case("Lab/vteps.sh", MOST=250),
-    case("Lab/wander.sh", MOST=200),
+    case("Lab/promises.sh"),
+    case("Lab/qos.sh"),
+    case("Lab/records.sh"),
+    case("Lab/segments.sh"),
+    case("Lab/services.sh"),
+    case("Lab/vteps.sh"),
+    case("Lab/wander.sh"),
     # These run the routers of a whole underlay, whose BFD sessions time out if the guest stalls.
-    case("Lab/fabric.sh", EVERY=50, CONNECTIONS=1, MOST=2500, AGAIN=6000, SHORT=1, marks=[mark.alone]),
-    case("Lab/underlay.sh", EVERY=50, CONNECTIONS=1, MOST=2500, marks=[mark.alone]),
+    case("Lab/fabric.sh", marks=[mark.alone]),
+    case("Lab/underlay.sh", marks=[mark.alone]),
 )
 def test_slow_lab(script):
-    script.run(prefix=UML, DATAPATH="kernel")
+    script.run(prefix=UML, DATAPATH="kernel", **guest_settings(script))
 
 
 @mark.long

@@ -1,11 +1,17 @@
-"""Labs with the userspace datapath. The first lines of each script say what it checks."""
+"""Labs for single features. The first lines of each script say what it checks."""
 
+from cluster import DATAPATH
+from harness.guest import guest_settings
 from harness.scripts import case, scripts
 from harness.settings import by_depth
 from pytest import mark
 
 # Most scripts read the lab's files in /run.
 pytestmark = [mark.examples, mark.needs("root", "namespaces")]
+
+
+def run_lab(script):
+    script.run(**(guest_settings(script) if DATAPATH == "kernel" else {}))
 
 
 @scripts(
@@ -38,7 +44,7 @@ pytestmark = [mark.examples, mark.needs("root", "namespaces")]
     case("Lab/sight.sh"),
     case("Lab/slaac.sh"),
     case("Lab/standby.sh"),
-    case("Lab/standin.sh"),
+    case("Lab/standin.sh", marks=[mark.userspace]),
     case("Lab/tracking.sh"),
     case("Lab/vteps.sh"),
     case("Lab/wander.sh"),
@@ -47,7 +53,7 @@ pytestmark = [mark.examples, mark.needs("root", "namespaces")]
     case("Lab/survivors.sh", CASES="lasting_checks", LAB="test-lasting", name="survivors-lasting", marks=[mark.long]),
 )
 def test_feature(script):
-    script.run()
+    run_lab(script)
 
 
 @mark.heavy
@@ -65,13 +71,13 @@ def test_feature(script):
     case("Lab/sessions.sh", DAEMON="bird", name="sessions-bird", marks=[mark.long]),
 )
 def test_failover(script):
-    script.run()
+    run_lab(script)
 
 
 @mark.heavy
 @scripts(case("Lab/qos.sh"), case("Lab/promises.sh"))
 def test_rate_limits(script):
-    script.run()
+    run_lab(script)
 
 
 @mark.alone
@@ -85,4 +91,4 @@ def test_rate_limits(script):
     case("Lab/tracking.sh", COUNT=200_000, LOAD=2, name="tracking-million", marks=[mark.long]),
 )
 def test_load(script):
-    script.run()
+    run_lab(script)

@@ -15,6 +15,7 @@ def logged(cluster, node, **fields):
     return any(fields.items() <= entry.items() for entry in entries)
 
 
+@pytest.mark.userspace
 def test_debug_log_shows_a_join_a_change_and_a_binding(cluster):
     cluster.up(2, flags=["--log-format", "json", "--log-level", "debug"])
     assert logged(cluster, "n1", message="join requested", peer="n2")

@@ -5,6 +5,7 @@ import shutil
 import subprocess
 from pathlib import Path
 
+from harness import crashes
 from harness.processes import run
 from harness.scripts import Script, case, released_binary, scripts
 from harness.settings import BINARY, BUILD, EXAMPLES, ROOT
@@ -59,7 +60,7 @@ def test_example_in_a_bare_root(static, work, example):
 @mark.heavy
 def test_release_files(static, work):
     run("Packaging/dist", BINARY, static, work)
-    assert run("sh", "-c", f"cd {work} && tar -xf *.tar.gz && sha256sum -c SHA256SUMS").count(": OK") == 5
+    assert run("sh", "-c", f"cd {work} && tar -xf *.tar.gz && sha256sum -c SHA256SUMS").count(": OK") == 6
     binary = next(work.glob("*/selvage"))
     headers = run("readelf", "--program-headers", "--dynamic", binary)
     assert "Position-Independent" in headers
@@ -67,8 +68,23 @@ def test_release_files(static, work):
     assert "NEEDED" not in headers
     assert "libssl" in run("dpkg-deb", "--field", next(work.glob("selvage_*.deb")), "Depends")
     notices = (binary.parent / "THIRD-PARTY.txt").read_text()
-    assert {"glibc", "libnl3", "openssl", "sqlite3", "libyaml", "icu", "swift", "swift-nio"} <= set(re.findall(r"(?m)^(\S+) +\d", notices))
+    assert {"glibc", "libnl3", "openssl", "sqlite3", "libyaml", "swift", "swift-nio"} <= set(re.findall(r"(?m)^(\S+) +\d", notices))
     assert "GNU LESSER GENERAL PUBLIC LICENSE" in notices
+
+
+@mark.heavy
+@mark.needs("addr2line")
+def test_release_files_resolve_a_crash(static, cluster, work):
+    """As a maintainer would, with only the log line and the archive of debug symbols."""
+    run("Packaging/dist", BINARY, static, work / "dist")
+    run("sh", "-c", f"cd {work} && tar -xf dist/*.tar.gz && tar -xf dist/*.debug.tgz")
+    released = next(work.glob("selvage-*-linux-*/selvage"))
+    assert ".symtab" not in run("readelf", "--sections", released)
+    planted_at = crashes.plant_trap(released, f"{static}.debug")
+    cluster.use_binary(released)
+    report = crashes.run_into_trap(cluster)
+    symbols = work / f".build-id/{report['build'][:2]}/{report['build'][2:]}.debug"
+    assert planted_at in crashes.source_lines(symbols, report["stack"].split()[:1])
 
 
 @mark.alone

@@ -20,8 +20,8 @@ absent() {
 # Exit statuses of a process that ended by SIGILL, SIGTRAP, SIGABRT, SIGBUS, SIGFPE, SIGSEGV or SIGSYS.
 CRASH_STATUSES='132|133|134|135|136|139|159'
 
-# crashes LOG...: prints the lines that report a crash, and succeeds if there are any. A release build that gets SIGSEGV
-# prints nothing: only its exit status tells, which a lab's supervisor logs.
+# crashes LOG...: prints the lines that report a crash, and succeeds if there are any. Releases before 0.6.0 print
+# nothing for most signals: only their exit status tells, which a lab's supervisor logs.
 crashes() {
     grep -sHE -m 1 -e 'Fatal error' -e 'Signal [0-9]+: ' -e "(ended|exited) with status ($CRASH_STATUSES)\>" \
         -- "$@" </dev/null | grep .

@@ -7,7 +7,7 @@ import subprocess
 import uuid
 from pathlib import Path
 
-from cluster import Refused
+from cluster import DATAPATH, Refused
 from logs import lab_directory
 
 from harness import processes
@@ -38,11 +38,13 @@ class Lab:
         file = self._work / "lab.yaml"
         file.write_text(manifest.read_text() if isinstance(manifest, Path) else manifest)
         file.chmod(0o644)
-        return self.run("lab", "up", file, *options)
+        output = self.run("lab", "up", file, *options)
+        assert DATAPATH != "kernel" or " kernel datapath" in output, output
+        return output
 
-    def run(self, *arguments):
-        """Runs a `selvage` command against the lab and returns its standard output."""
-        return self._call(*arguments, "--lab", self.name)
+    def run(self, *arguments, check=True):
+        """Runs a `selvage` command against the lab and returns its standard output. `check=False` accepts any exit status."""
+        return self._call(*arguments, "--lab", self.name, check=check)
 
     def at(self, place, *command):
         """Runs a program on a host or in a workload."""
@@ -60,9 +62,9 @@ class Lab:
         for process in processes.owned_by(os.environ[processes.OWNER]):
             assert str(self.directory) not in (process.info["cmdline"] or []), "`lab down` left the supervisor"
 
-    def _call(self, *arguments):
+    def _call(self, *arguments, check=True):
         done = subprocess.run(
             [*self._command, *arguments], stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False)
-        if done.returncode:
+        if check and done.returncode:
             raise Refused(done.returncode, done.stdout + done.stderr)
         return done.stdout

@@ -1,7 +1,8 @@
 """Assigns levels and timeouts, and decides which tests run at the same time.
 
 Most tests wait most of the time, so there are two slots per CPU. A test takes one slot, a `heavy` test two, and a test
-marked `alone` all. Slots are file locks that the xdist workers share.
+marked `alone` all. `background` tests take none: one more worker runs them in turn, on CPU time that is left over.
+Slots are file locks that the xdist workers share.
 """
 
 import contextlib
@@ -12,6 +13,7 @@ import time
 from pathlib import Path
 
 import pytest
+from cluster import DATAPATH, SLOWNESS
 
 from harness.settings import by_depth
 
@@ -20,13 +22,15 @@ LOCKS = pytest.StashKey[tempfile.TemporaryDirectory]()
 
 
 def slots_of(item):
+    if item.get_closest_marker("background"):
+        return 0
     if item.get_closest_marker("alone"):
         return SLOTS
     return 2 if item.get_closest_marker("heavy") else 1
 
 
 def pytest_xdist_auto_num_workers():
-    return SLOTS
+    return SLOTS + 1
 
 
 def pytest_configure_node(node):
@@ -38,13 +42,19 @@ def pytest_configure_node(node):
 
 
 @pytest.hookimpl(tryfirst=True)
-def pytest_collection_modifyitems(items):
+def pytest_collection_modifyitems(config, items):
+    if DATAPATH == "kernel":
+        config.hook.pytest_deselected(items=[item for item in items if item.get_closest_marker("userspace")])
+        items[:] = [item for item in items if not item.get_closest_marker("userspace")]
     for item in items:
         is_long = item.get_closest_marker("long")
         if not is_long and not item.get_closest_marker("quick"):
             item.add_marker("system")
+        if is_background := item.get_closest_marker("background"):
+            item.add_marker(pytest.mark.xdist_group("background"))
         if not item.get_closest_marker("timeout"):
-            item.add_marker(pytest.mark.timeout(7200 if is_long else by_depth(600, 7200), func_only=True))
+            seconds = 7200 if is_long or is_background else by_depth(600, 7200)
+            item.add_marker(pytest.mark.timeout(seconds * SLOWNESS, func_only=True))
     # Slots stay empty while a larger test waits for them, so tests of one size run together.
     items.sort(key=slots_of)
 
@@ -76,5 +86,6 @@ def pytest_runtest_protocol(item):
             directory = Path(worker["locks"])
             for name in sorted({marker.args[0] for marker in item.iter_markers("exclusive")}):
                 held.enter_context(locked(directory / f"name-{name}"))
-            take_slots(directory, slots_of(item), held)
+            if count := slots_of(item):
+                take_slots(directory, count, held)
         yield
