@@ -71,7 +71,8 @@ test-all: DEPTH = full
 test-all: need-root setup-test-all tests test-image  ## all tests at full depth with a new seed; RERUN=unfinished or RERUN=failed continues
 	$(if $(RERUN),,mkdir -p $(RESULTS) && echo $${SELVAGE_SEED:-$$(date +%s)0000} >$(RESULTS)/seed)
 	SELVAGE_SEED=$$(cat $(RESULTS)/seed) $(PYTEST)
-	SELVAGE_SEED=$$(cat $(RESULTS)/seed) $(MAKE) parity DATAPATH=kernel RERUN=
+	$(if $(filter x86_64,$(MACHINE)),SELVAGE_SEED=$$(cat $(RESULTS)/seed) $(MAKE) parity DATAPATH=kernel \
+		RERUN=$(if $(wildcard .build/test-results/parity-kernel/progress.txt),$(RERUN)))
 
 lint: setup-test                                ## formatting and static checks
 unit: setup-test tests                          ## the Swift unit tests, in an incremental debug build (CONFIG=release as in CI)

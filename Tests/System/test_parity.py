@@ -109,6 +109,8 @@ class TestTheComparison:
         assert comparison.judge(Case("direct", "neighbor"), [lost], known)[0] == [str(lost)]
         other = comparison.Difference("idle", "before", "ok", "lost")
         assert comparison.judge(case, [lost, other], known)[0] == [str(other)]
+        damaged = comparison.Difference("idle", "after", "ok", "reply: wrong data")
+        assert comparison.judge(case, [damaged], known)[0] == [str(damaged)]
 
     def test_every_defect_has_generated_cases(self):
         cases = generate(SEED)

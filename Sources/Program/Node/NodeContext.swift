@@ -81,7 +81,7 @@ final class NodeContext: Sendable {
             encrypted.insert(address.family)
         }
         // A new node doesn't know its tunnels yet either. `KernelModuleService` checks them when it does.
-        let modules = replica.state.topology.tunnelModules(of: identity.name)
+        let modules = identityFile.topology(of: replica.state).tunnelModules(of: identity.name)
         causesOfFallback =
             configuration.datapath == .auto && KernelDatapath.isAvailable ? modules.filter { $0.isMissing() } : []
         datapath = try Self.openDatapath(configuration, encrypting: encrypted, canTunnel: causesOfFallback.isEmpty)

@@ -110,8 +110,8 @@ struct NodeCommand: AsyncParsableCommand {
         let signal = EndSignal(on: signals) { end.yield(.signal) }
         let ending = await ends.first { _ in true } ?? .signal
         if case .signal = ending { service.notify("STOPPING=1") }
+        DroppedErrors.attempt("the shutdown has no deadline", exitAfterStopDeadline)
         Log.node.info("stopping")
-        try exitAfterStopDeadline()
         await node.stop()
         if case .restart(let outdated) = ending, !signal.hasCome { try startAgain(after: outdated) }
     }
@@ -138,7 +138,11 @@ private func exitAfterStopDeadline() throws {
     let seconds: UInt32 = 30
     _ = try NamedThread("sel-deadline") {
         sleep(seconds)
-        Log.node.error("the node didn't stop within \(seconds) s, and exits anyway: check the disk with dmesg -T")
+        // On another thread, because the log may be what hangs.
+        _ = try? NamedThread("sel-deadline") {
+            Log.node.error("the node didn't stop within \(seconds) s, and exits anyway: check the disk with dmesg -T")
+        }
+        sleep(1)
         _exit(1)
     }
 }

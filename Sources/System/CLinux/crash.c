@@ -5,6 +5,7 @@
 #include <fcntl.h>
 #include <limits.h>
 #include <link.h>
+#include <poll.h>
 #include <setjmp.h>
 #include <signal.h>
 #include <string.h>
@@ -136,7 +137,9 @@ static void report(const char *signal_name)
         }
     }
     put('\n');
-    ssize_t written = write(STDOUT_FILENO, line, length);
+    // The log comes first, because the disk may hang. But a log that takes nothing must not prevent the count.
+    struct pollfd output = {.fd = STDOUT_FILENO, .events = POLLOUT};
+    ssize_t written = poll(&output, 1, 1000) == 1 ? write(STDOUT_FILENO, line, length) : 0;
     int file = open(count_file, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0600);
     if (file >= 0) written = write(file, "\n", 1);
     (void)written;
@@ -148,14 +151,13 @@ static void handle_crash(int number)
     int index = 0;
     while (fatal[index].number != number) index++;
     if (__atomic_compare_exchange_n(&reporter, &first, self, 0, __ATOMIC_SEQ_CST, __ATOMIC_SEQ_CST)) {
-        // A log that nobody reads must not keep a crashed process alive.
+        // A write that blocks must not keep a crashed process alive.
         sigset_t timeout;
         sigemptyset(&timeout);
         sigaddset(&timeout, SIGALRM);
         sigprocmask(SIG_UNBLOCK, &timeout, NULL);
         alarm(REPORT_SECONDS);
         report(fatal[index].name);
-        alarm(0);
     } else if (first != self) {
         // Let the first thread finish its report.
         sleep(REPORT_SECONDS);

@@ -35,6 +35,9 @@ class Known:
     example: str = None
 
     def explains(self, difference):
+        # No known defect damages data, or lets traffic through a filter.
+        if "wrong data" in difference.actual or difference.expected == "refused":
+            return False
         return any(map(difference.matches, (*self.always, *self.sometimes)))
 
 
