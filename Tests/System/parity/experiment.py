@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import dataclasses
 import inspect
+import resource
 import selectors
 import time
 
@@ -133,5 +134,8 @@ def run_on(*sites):
     async def run_all():
         return await asyncio.gather(*(Experiment(site).run() for site in sites))
 
+    # A round has a few thousand sockets.
+    _, hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (min(hard_limit, 65_536), hard_limit))
     with asyncio.Runner(loop_factory=PatientLoop) as runner:
         return runner.run(run_all())
