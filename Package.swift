@@ -58,6 +58,11 @@ let alone: [LinkerSetting] = [
         .when(configuration: .release)),
 ]
 
+/// Only test tools may import all of Foundation. With ICU, it would add 40 MB to the product.
+let fullFoundation: [LinkerSetting] = [
+    .unsafeFlags(["-lCoreFoundation", "-l_FoundationICU"], .when(configuration: .release))
+]
+
 /// Crash reports name the build ID, and need a signal stack in every thread: see `CLinux/threads.c`.
 let crashReports: [LinkerSetting] = [.unsafeFlags(["-Xlinker", "--build-id", "-Xlinker", "--wrap=pthread_create"])]
 
@@ -337,7 +342,7 @@ let testTools: [Target] = [
             "ClusterSimulation", "Consensus", "Encryption", "Fabric", "Fields", "FlowState", "FlowTables", "Linux",
             "Manifest", "Reachability", "Simulation", "TestSupport", "Topology", "Wire", argumentParser,
         ],
-        path: "Tests/Simulation/SimCommand", swiftSettings: strict, linkerSettings: alone),
+        path: "Tests/Simulation/SimCommand", swiftSettings: strict, linkerSettings: alone + fullFoundation),
     .target(name: "CCount", path: "Tests/Bench/CCount", cSettings: strictC),
     .executableTarget(
         name: "selvage-bench",
@@ -345,7 +350,7 @@ let testTools: [Target] = [
             "Agent", "CCount", "CLinux", "Consensus", "Fabric", "FlowState", "FlowTables", "Gossip", "Linux",
             "Manifest", "Simulation", "Store", "TLS", "TestSupport", "Topology", "Wire", argumentParser, nioCore,
         ],
-        path: "Tests/Bench/Sources", swiftSettings: strict, linkerSettings: alone),
+        path: "Tests/Bench/Sources", swiftSettings: strict, linkerSettings: alone + fullFoundation),
 ]
 
 /// In the order of imports: a target imports only those before it. `.ci/lint-layers` checks that.
