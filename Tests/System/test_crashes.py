@@ -46,7 +46,7 @@ def test_crashes_are_counted_in_status_and_metrics(cluster):
         pattern = rf'^\d{{4}}-\d\d-\d\dT[\d:.]{{12}}Z error node: the node crashed build=[0-9a-f]{{16,}} signal={number.name} stack=".+" thread='
         assert re.search(pattern, cluster.log("n1"), re.MULTILINE)
         cluster.start("n1")
-    assert json.loads(cluster.ask("n1", "status", "--json"))["crashes"] == 2
+    assert json.loads(cluster.ask("n1", "status", "--json"))[0]["crashes"] == 2
     assert b"\nselvage_node_crashes_total 2\n" in cluster.get("n1", "/metrics")[1]
     wait_until(crash_alarms, "the alarm")
     assert "has crashed 2 times" in cluster.ask("n1", "status")

@@ -39,7 +39,7 @@ class InGuest:
 
     def test_tunnels(self, lab):
         def datapaths():
-            return [json.loads(lab.run("status", "--host", host, "--json"))["datapath"] for host in ("h1", "h2")]
+            return [json.loads(lab.run("status", "--host", host, "--json"))[0]["datapath"] for host in ("h1", "h2")]
 
         lab.up(MANIFEST % ("gre" if MISSING == "ip_gre" else "vxlan"), "--no-check")
         wait_until(lambda: datapaths() == ["userspace", "userspace"], "the fallback", pause=0.5)
