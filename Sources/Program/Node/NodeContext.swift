@@ -80,8 +80,10 @@ final class NodeContext: Sendable {
         {
             encrypted.insert(address.family)
         }
-        // A new node doesn't know its tunnels yet either. `KernelModuleService` checks them when it does.
-        let modules = identityFile.topology(of: replica.state).tunnelModules(of: identity.name)
+        // A new node assumes the default tunnels. `KernelModuleService` checks the real ones later.
+        let topology = identityFile.topology(of: replica.state)
+        let isNewHost = topology.hosts[identity.name] == nil && identity.tunnelAddress != nil
+        let modules = isNewHost ? [.vxlan, .flower] : topology.tunnelModules(of: identity.name)
         causesOfFallback =
             configuration.datapath == .auto && KernelDatapath.isAvailable ? modules.filter { $0.isMissing() } : []
         datapath = try Self.openDatapath(configuration, encrypting: encrypted, canTunnel: causesOfFallback.isEmpty)
