@@ -17,7 +17,8 @@ from parity.overlay import SelvageSite
 from parity.plan import Plan
 from pytest import mark, param
 
-pytestmark = [mark.parity, mark.heavy, mark.needs("root", "namespaces", "nft", "bird")]
+# Nodes that wait for a CPU take their tunnels for dead, and then really lose packets.
+pytestmark = [mark.parity, mark.alone, mark.needs("root", "namespaces", "nft", "bird")]
 REPLAYED = os.environ.get("CASE")
 ROUNDS = [[Case.parse(REPLAYED)]] if REPLAYED else in_rounds(generate(SEED))
 ROUNDS_IN_CI = 4

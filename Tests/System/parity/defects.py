@@ -64,10 +64,10 @@ DEFECTS = [
         example="path=router-vip,peer=workload,event=restart-entry" if DATAPATH == "userspace" else None),
     Known(
         "direct and VIP connections from an uplink collide",
-        "A connection to a VIP can take the tuple of the same client's direct connection to the pool member.",
+        "A connection to a VIP can take the tuple of the same client's direct one: often at a restart, and rarely without one.",
         lambda case: case.path == "routed" and case.peer in ("uplink", "uplinks"),
         sometimes=IDLE_ON_SHARED_PORT,
-        example="path=routed,peer=uplinks,family=6"),
+        example="path=routed,peer=uplink,filter=port-chain,event=restart-entry"),
     Known(
         "oversized packets from outside aren't fragmented",
         "Packets and fragments without DF keep their size, so a workload with the overlay's MTU never gets them.",
