@@ -19,7 +19,7 @@ let strict: [SwiftSetting] =
         .enableExperimentalFeature("Lifetimes"),
         // Programs and tests are made of the same optimized objects: this costs neither speed nor time to build.
         .unsafeFlags(["-enable-testing"], .when(configuration: .release)),
-        // Enough to resolve a crash report, and an eighth quicker to compile than full debug information.
+        // Line tables are enough to resolve a crash report.
         .unsafeFlags(["-Xfrontend", "-gline-tables-only"], .when(configuration: .release)),
     ] + (fuzzer == nil ? [] : [.unsafeFlags(["-sanitize=fuzzer"])])
     + (warningsAreErrors ? [.unsafeFlags(["-warnings-as-errors"])] : [])
@@ -58,7 +58,7 @@ let alone: [LinkerSetting] = [
         .when(configuration: .release)),
 ]
 
-/// Only test tools may import all of Foundation. With ICU, it would add 40 MB to the product.
+/// Only test tools may import all of Foundation. It needs ICU, which the product leaves out for its size.
 let fullFoundation: [LinkerSetting] = [
     .unsafeFlags(["-lCoreFoundation", "-l_FoundationICU"], .when(configuration: .release))
 ]
