@@ -94,7 +94,14 @@ package struct LabDirectory: Sendable {
             atPath: namespaces, withIntermediateDirectories: true, attributes: [.posixPermissions: 0o700])
     }
 
-    func remove() { try? FileManager.default.removeItem(atPath: path) }
+    /// The kernel ends a killed supervisor's nodes one by one, so they may write files for a moment longer.
+    func remove() {
+        for _ in 0..<200 {
+            try? FileManager.default.removeItem(atPath: path)
+            guard FileManager.default.fileExists(atPath: path) else { return }
+            usleep(10_000)
+        }
+    }
 
     /// The supervisor's process id, if it runs.
     package var supervisor: Int32? {
