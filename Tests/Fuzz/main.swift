@@ -103,6 +103,7 @@ private func fuzz(_ kind: UInt8, _ bytes: UnsafeRawBufferPointer) {
             _ = NFTraceEvent(reader)
             _ = Listener(reader, ipProtocol: IPProtocol.tcp)
         }
+        _ = Listener.udp(inProcTable: String(decoding: bytes, as: UTF8.self))
     case 6:
         _ = try? GossipFrame.decode(Array(bytes))
         _ = try? BFDPacket(reading: Array(bytes))

@@ -1,7 +1,6 @@
 """Simulated clusters with faults. A failure prints the command that replays its seed."""
 
 import os
-import re
 
 from harness.processes import WHEN_IDLE, run
 from harness.settings import SEED, SIMULATOR, by_depth
@@ -15,36 +14,23 @@ ALL_RUNS = {"raft": SEEDS, "flows": FLOW_SEEDS, "keys": SEEDS, "tracking": by_de
 MUTANT_RUNS = {"raft": 20_000, "flows": 1000, "keys": 1000, "tracking": 100}
 
 
-def first_seed(model):
-    """Only the full suite searches new seeds of the tracking model."""
-    return by_depth(100, SEED) if model == "tracking" else SEED
-
-
 def simulate(model, *options):
     return run(*WHEN_IDLE, SIMULATOR, *([] if model == "raft" else [f"--{model}"]), *options)
 
 
 def search(model, first, seeds):
-    """About 1.5% of new tracking seeds end in a documented limitation. The fixed seeds must not."""
-    output = simulate(model, "--from", first, "--seeds", seeds, *by_depth([], ["--count-limitations"]))
-    assert sum(map(int, re.findall(r"known limitations (\d+)", output))) <= 2 + 0.025 * seeds
+    simulate(model, "--from", first, "--seeds", seeds)
 
 
 @mark.quick
 @mark.parametrize("model", SHORT_RUNS)
 def test_first_seeds(model):
-    search(model, first_seed(model), SHORT_RUNS[model])
+    search(model, SEED, SHORT_RUNS[model])
 
 
 @mark.parametrize("model", ALL_RUNS)
 def test_further_seeds(model):
-    search(model, first_seed(model) + SHORT_RUNS[model], max(1, ALL_RUNS[model] - SHORT_RUNS[model]))
-
-
-@mark.parametrize("seed", [89, 342, 707, 922], ids=["full-table", "migration", "server-reset", "replaced-server"])
-def test_reused_source_port(seed):
-    """In these runs, a client reconnects from the same port while the node still has state of its last connection."""
-    simulate("tracking", "--from", 17986974900000 + seed, "--seeds", 1)
+    search(model, SEED + SHORT_RUNS[model], max(1, ALL_RUNS[model] - SHORT_RUNS[model]))
 
 
 @mark.parametrize("model", MUTANT_RUNS)

@@ -37,6 +37,11 @@ class InGuest:
         wait_for_alarm(lab, f"the kernel can't load {MISSING}")
         assert f"this host's kernel lacks {MISSING}" in lab.run("trace", "t/b/client", "t/b/server", "tcp", "80")
 
+    def test_fast_path(self, lab):
+        lab.up(MANIFEST % "vxlan")
+        assert "fast path" in lab.run("trace", "t/b/client", "t/b/server", "tcp", "80")
+        assert MISSING not in lab.run("status")
+
     def test_tunnels(self, lab):
         def datapaths():
             return [json.loads(lab.run("status", "--host", host, "--json"))[0]["datapath"] for host in ("h1", "h2")]
@@ -51,7 +56,7 @@ class InGuest:
 @mark.heavy
 @mark.needs("root", "linux.uml")
 @mark.parametrize(("module", "test"), [
-    ("nfnetlink_cttimeout", "test_tracking"),
+    ("nfnetlink_cttimeout", "test_fast_path"),
     ("vxlan", "test_tunnels"),
     param("nf_conntrack_netlink", "test_tracking", marks=mark.long),
     param("ip_gre", "test_tunnels", marks=mark.long),

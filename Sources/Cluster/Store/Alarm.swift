@@ -39,6 +39,7 @@ package struct Alarm: Hashable, Sendable {
         case hostBridge = "host-bridge"
         case translatedSources = "translated-sources"
         // Packets.
+        case capacity
         case tunnels
         case keys
         case encryption
@@ -69,7 +70,7 @@ package struct Alarm: Hashable, Sendable {
         package var isClusterAlarm: Bool {
             switch self {
             case .leader, .reserve, .tunnels, .keys, .withdrawn, .segment, .pool, .published, .expectation, .trial,
-                .metadata, .hostBridge, .snapshot, .crash, .datapath:
+                .metadata, .hostBridge, .snapshot, .crash, .datapath, .capacity:
                 false
             default: true
             }

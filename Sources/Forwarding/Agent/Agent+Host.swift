@@ -2,6 +2,8 @@
 import Datapath
 import Fabric
 import HostStack
+import Linux
+import Netlink
 import Synchronization
 import Topology
 import Wire
@@ -32,6 +34,7 @@ extension Agent {
             let lost = damage.lostPorts.isEmpty ? [:] : control.numbers.filter { damage.lostPorts.contains($0.value) }
             let concerned = hasOtherVitals ? allBindings(control) : Set(control.problems.keys).union(lost.keys)
             changed.formUnion(reconcileBindings(&control, concerned, lost: damage.lostPorts).map(Tag.port))
+            changed.formUnion(readInterfaceMTUs(&control))
             // The address of a tunnel may have come with an interface.
             if !damage.needsNoSetup || control.tunnelProblem != nil, reconcileTunnels(&control) {
                 changed.formUnion(control.topology.hosts.keys.map(Tag.host))
@@ -44,6 +47,19 @@ extension Agent {
             if !changed.isEmpty || !damage.needsNoSetup { _ = publish(&control, changed: changed) }
             return damage.reports
         }
+    }
+
+    /// Returns the tags of the ports whose interface has another MTU now.
+    func readInterfaceMTUs(_ control: inout Control) -> Set<Tag> {
+        guard let links = DroppedErrors.attempt("oversized packets from outside are dropped", LinkCache.table) else {
+            return []
+        }
+        var mtus: [Tag: Int32] = [:]
+        for (path, interface) in control.interfaces where control.numbers[path] != nil {
+            mtus[.port(path)] = links[interface].map { Int32(clamping: $0.mtu) }
+        }
+        let old = exchange(&control.interfaceMTUs, with: mtus)
+        return Set(mtus.filter { old[$0.key] != $0.value }.keys)
     }
 
     /// Forgets lost meters, tunnels and collectors, so that they are made again. Returns whether a tunnel was lost.

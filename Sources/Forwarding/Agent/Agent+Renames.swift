@@ -17,16 +17,10 @@ extension Agent {
         return found
     }
 
-    func follow(renamed: [(old: Port, new: Port)], _ replication: FlowReplication?) {
-        if renamed.isEmpty { return }
-        moveLeases(of: renamed, replication)
-        // The collector can't tell whose an entry is once the old name is gone.
-        collector?.collectAll(now: monotonicNanoseconds())
-    }
-
     /// Moves DHCP leases to the new names of ports, because lease rows identify ports and bridges by a hash of the name.
     /// Every host does this before the new names take effect, so none has to wait for another.
-    private func moveLeases(of renamed: [(old: Port, new: Port)], _ replication: FlowReplication?) {
+    func moveLeases(of renamed: [(old: Port, new: Port)], _ replication: FlowReplication?) {
+        if renamed.isEmpty { return }
         let leases = Dictionary(grouping: state.givenAddresses, by: \.port)
         var entries = NewLogEntries()
         let now = monotonicNanoseconds()

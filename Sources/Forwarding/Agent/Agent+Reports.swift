@@ -91,9 +91,9 @@ extension Agent {
     /// - Returns: `nil` if the topology has no such port.
     @available(*, noasync)
     package func trace(_ frame: [UInt8], at path: PortPath) -> Verdict? {
-        let (fabric, scope) = control.withLock { ($0.fabric, $0.tracking.scope) }
+        let (fabric, scope, mtus) = control.withLock { ($0.fabric, $0.tracking.scope, $0.interfaceMTUs) }
         guard let port = fabric.port(path) else { return nil }
-        var simulator = Simulator(fabric: fabric, state: state, scope: scope)
+        var simulator = Simulator(fabric: fabric, state: state, scope: scope, interfaceMTUs: mtus)
         frame.withUnsafeBytes { bytes in
             var layout = PacketLayout()
             let key = FlowKey(parsing: bytes.bytes, layout: &layout)

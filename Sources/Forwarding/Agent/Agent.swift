@@ -3,6 +3,7 @@ import Datapath
 import Fabric
 import FlowState
 import FlowTables
+import Glibc
 import Gossip
 import HostStack
 import Linux
@@ -40,6 +41,7 @@ package final class Agent: Sendable {
         var threads: [PacketThread] = []
         var numbers: [PortPath: PortNumber] = [:]
         var interfaces: [PortPath: String] = [:]
+        var interfaceMTUs: [Tag: Int32] = [:]
         var problems: [PortPath: String] = [:]
         /// Bound ports that carry nothing, because the node stops.
         var withdrawn: Set<PortPath> = []
@@ -80,9 +82,10 @@ package final class Agent: Sendable {
     package let repairTriggers: [Int32]
     let routeWorker: SerialThread
     let prober: PathProber
-    /// `nil` if the datapath tracks no connections.
-    let collector: ConnectionCollector?
-    let mayTrack = Atomic(false)
+    let collector: ConnectionCollector
+    let collectorSignal: CollectorSignal
+    /// The cluster's command format.
+    let format = Atomic<UInt8>(0)
     /// The addresses of all hosts, as far as the node knows them. Only analysis reads them.
     package let hostAddresses = Mutex<[String: Set<IPAddress>]>([:])
     package let captures = Captures()
@@ -123,12 +126,19 @@ package final class Agent: Sendable {
         repairTriggers = datapath.repairTriggers + [boundary.trigger]
         let announcer = Announcer(datapath: datapath)
         self.announcer = announcer
-        collector = datapath.tracker.map { [state] tracker in
-            ConnectionCollector(tracker, state) {
-                if case .emit = $0 { announcer.tellFirst($0) } else { announcer.broadcast($0) }
-            }
+        let signal = try CollectorSignal()
+        collectorSignal = signal
+        // A datapath without a table gets no zones. Its host still answers the barriers of others, and takes over migrating ports.
+        collector = ConnectionCollector(datapath.tracker ?? UserspaceTracker(), state, wake: { signal.wake() }) {
+            if case .emit = $0 { announcer.tellFirst($0) } else { announcer.broadcast($0) }
+        }
+        var probing = BFDOptions()
+        // For computers so slow that nodes stall for longer than the detection time, such as the tests' emulated ones.
+        if let text = getenv("SELVAGE_PROBE_MILLISECONDS"), let interval = UInt16(String(cString: text)), interval > 0 {
+            probing.interval = UInt64(interval) * 1_000_000
         }
         prober = PathProber(
+            options: probing,
             wake: { datapath.wake() },
             changed: { [state] news in
                 if news.isLatest { state.setUnreachable(Set(news.dead.map(Tag.host))) }
@@ -223,7 +233,8 @@ package final class Agent: Sendable {
     /// Ends the packet threads, once the other hosts know that this one stops.
     package func stop() {
         stopCollecting()
-        state.onMissingConnection(nil)
+        state.onEntryQuery(nil)
+        state.onRecordRequests(nil)
         state.onRouteNews(nil)
         routeWorker.finish()
         prober.stop()
@@ -252,7 +263,7 @@ package final class Agent: Sendable {
             let old = control.topology
             let difference = TopologyDifference(from: control.topology, to: topology)
             endings = control.fabric.endings(by: difference, to: topology, state)
-            follow(renamed: difference.renamedPorts, control.replication)
+            moveLeases(of: difference.renamedPorts, control.replication)
             var tags = difference.tags(from: control.topology, to: topology)
             // This host's own addresses also decide how it sends to the others.
             if difference.hosts.contains(host) { tags.formUnion(topology.hosts.keys.map(Tag.host)) }
@@ -283,11 +294,12 @@ package final class Agent: Sendable {
                 tags.removeAll()
             }
             tags.formUnion(openBindings(&control, coming).map(Tag.port))
+            if !coming.isEmpty || !control.hasInherited { tags.formUnion(readInterfaceMTUs(&control)) }
             // Only a host with ports has packets to translate.
             findTranslatingRouters(&control, difference)
             let adopted = publish(&control, changed: tags)
             if !difference.pools.isEmpty || !difference.routers.isEmpty || !difference.vips.isEmpty {
-                collector?.requestReview()
+                collector.requestReview()
             }
             // The first topology after a start is no news to anybody.
             if control.hasInherited, !control.numbers.isEmpty {
@@ -306,10 +318,11 @@ package final class Agent: Sendable {
         let announcements = news.map { containerAnnouncements($0.difference, topology, bound: $0.bound) } ?? []
         if !announcements.isEmpty { announcer.tellFirst(.announceContainers(announcements)) }
         // Only now: by the old topology, packets would begin the same connections again.
-        collector?.end(endings, in: before, now: monotonicNanoseconds())
+        collector.end(endings, in: before, now: monotonicNanoseconds())
         let ended = state.end(endings, now: monotonicNanoseconds())
         if !ended.isEmpty { stateChanged(ended) }
         awaitRevalidation()
+        collector.settle()
     }
 
     /// Waits until all flows follow the published epochs, then removes the meters that only older flows used.
@@ -344,18 +357,17 @@ package final class Agent: Sendable {
         var translations: [Tag: ConnectionBounds] = [:]
         var lifetimes: [Tag: ConnectionLifetimes] = [:]
         for settings in topology.settings.values {
-            func bounds(
-                _ standard: ConnectionBounds, _ tenant: TenantSettings.Limit, _ port: TenantSettings.Limit
-            ) -> ConnectionBounds {
+            func bounds(_ tenant: TenantSettings.Limit, _ port: TenantSettings.Limit) -> ConnectionBounds {
                 ConnectionBounds(
-                    perPort: settings.limits[port].map(Int.init) ?? standard.perPort,
-                    perTenant: settings.limits[tenant].map(Int.init) ?? standard.perTenant)
+                    perPort: settings.limits[port].map(Int.init) ?? .max,
+                    perTenant: settings.limits[tenant].map(Int.init) ?? .max)
             }
             let tenant = Tag.tenant(settings.name)
-            connections[tenant] = bounds(StateLimits.connectionBounds, .connections, .connectionsPerPort)
-            translations[tenant] = bounds(StateLimits.translationBounds, .translations, .translationsPerPort)
+            connections[tenant] = bounds(.connections, .connectionsPerPort)
+            translations[tenant] = bounds(.translations, .translationsPerPort)
             guard !settings.lifetimes.isEmpty else { continue }
             let own = ConnectionLifetimes(settings)
+            lifetimes[tenant] = own
             for path in topology.bridges.keys where path.tenant == settings.name { lifetimes[.bridge(path)] = own }
             for path in topology.routers.keys where path.tenant == settings.name { lifetimes[.router(path)] = own }
         }
@@ -462,7 +474,7 @@ package final class Agent: Sendable {
             avoided: prober.avoided, meters: control.meters.mapValues(\.number), queues: control.queues,
             collectors: control.collectors.mapValues(\.number),
             replication: control.replication, recorder: recorder, machines: machines, peers: control.peers,
-            tracking: control.tracking.scope, after: control.epoch)
+            tracking: control.tracking.scope, interfaceMTUs: control.interfaceMTUs, after: control.epoch)
         control.epoch = epoch
         // The old tables are freed outside the lock.
         _ = published.withLock { exchange(&$0, with: (control.topology, control.fabric, Set(control.problems.keys))) }

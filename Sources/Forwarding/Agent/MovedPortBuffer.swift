@@ -4,8 +4,8 @@ import Fabric
 import Simulation
 import Wire
 
-/// Packets by tunnel for a port that isn't here. The port may be moving to this host, and the sender may know of that first. Pure: callers
-/// pass the time.
+/// Packets for a port that isn't ready. It may be moving to this host, of which the sender has learned first, or its zone may be
+/// closed. Pure: callers pass the time.
 struct MovedPortBuffer {
     private struct Stray {
         var packet: OwnedPacket
@@ -18,12 +18,12 @@ struct MovedPortBuffer {
     var count: Int { strays.count }
 
     /// Holds a packet for a port. Returns false if there is no room.
-    mutating func hold(_ packet: borrowing UpcallPacket, for port: Tag, now: UInt64) -> Bool {
+    mutating func hold(_ packet: borrowing UpcallPacket, for port: Tag, until: UInt64) -> Bool {
         guard strays.count < AgentLimits.straysPerThread, ofPort[port, default: 0] < AgentLimits.straysPerPort else {
             return false
         }
         strays.append(
-            Stray(packet: packet.owned(), port: port, until: now &+ AgentLimits.strayNanoseconds))
+            Stray(packet: packet.owned(), port: port, until: until))
         ofPort[port, default: 0] += 1
         return true
     }
@@ -46,7 +46,7 @@ extension PacketThread {
     /// Holds a packet that came by tunnel, if its port isn't here. Returns false if it has to be decided now.
     func holdsStray(_ packet: borrowing UpcallPacket) -> Bool {
         guard let port = epoch.absentPort(of: packet.key),
-            strays.hold(packet, for: epoch.fabric.tag(port), now: now)
+            strays.hold(packet, for: epoch.fabric.tag(port), until: now &+ AgentLimits.strayNanoseconds)
         else { return false }
         counters.strays &+= 1
         return true

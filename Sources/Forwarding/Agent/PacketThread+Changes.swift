@@ -33,6 +33,7 @@ extension PacketThread {
                 let parked = neighborQueue.take(tags)
                 revalidate(tags, for: .state, thread)
                 resume(parked, thread)
+                releaseRestored(tags, thread)
                 decide(stateQueryQueue.take(tags), isOver: false, thread)
                 for tag in undecided.isEmpty ? [] : tags {
                     if let waited = undecided.removeValue(forKey: tag) { inherit(waited, thread) }
@@ -69,6 +70,10 @@ extension PacketThread {
         }
         decide(stateQueryQueue.takeDue(now: now), isOver: true, thread)
         removeFlowsMissingState(thread)
+        releaseRestored([], thread)
+        if !undecided.isEmpty, isCaughtUp, let waited = undecided.removeValue(forKey: Self.catchUpTag) {
+            inherit(waited, thread)
+        }
         releaseStrays(thread)
         advertise(thread)
         tickBridgeConnections(thread)
@@ -85,6 +90,9 @@ extension PacketThread {
         if !silent.isEmpty { announce(silent) }
         workOnBacklog(thread)
     }
+
+    /// The key in ``undecided`` of flows that wait for the tables of other hosts.
+    private static let catchUpTag = Tag(bits: 0)
 
     package var nextWake: UInt64? {
         min(backlog.nextWake, index == 0 ? min(prober?.due ?? .max, addressSchedule.next) : .max)
@@ -103,7 +111,8 @@ extension PacketThread {
         self.epoch = epoch
         flowShares.removeAll(keepingCapacity: true)
         counts.adopt(epoch.fabric, changed: changed)
-        simulator = Simulator(fabric: epoch.fabric, state: state, scope: epoch.tracking)
+        simulator = Simulator(
+            fabric: epoch.fabric, state: state, scope: epoch.tracking, interfaceMTUs: epoch.interfaceMTUs)
         noteAdvertisements()
         revalidate(changed, for: .topology, portsChanged: hasOtherPorts, thread)
         if installsStanding { installStanding(thread) }
@@ -257,6 +266,11 @@ extension PacketThread {
                     !simulator.verdict.isCacheable || decision(for: old.key).flow.id != id
                 {
                     resimulate(old.key, isWide: true)
+                }
+                // The journal lacks the connection. A new row might have another port or server than those of other hosts.
+                if mayRepeatTranslation {
+                    undecided[Self.catchUpTag, default: []].append(old)
+                    continue
                 }
                 // The flow's connection existed. Learn it again, unless it has expired while no node ran.
                 if simulator.verdict.beginsConnection {

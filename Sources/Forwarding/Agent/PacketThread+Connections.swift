@@ -86,6 +86,7 @@ extension PacketThread {
             let number = epoch.number(of: port), simulator.verdict.isCacheable, !simulator.verdict.beginsConnection
         else { return }
         let sent = simulator.verdict.headers[Int(output.header)].key
+        let isReserved = simulator.verdict.tracking != nil
         let carriers = [IPProtocol.tcp, IPProtocol.udp, IPProtocol.sctp]
         guard carriers.contains(sent.ipProtocol), sent.ipFragment == FragmentKind.none else { return }
         var key = sent
@@ -101,6 +102,8 @@ extension PacketThread {
         resimulate(key)
         if case .lookUp(let pass)? = simulator.verdict.tracking?.atSender {
             key.recirculationID = pass.id
+            let label = TrackingLabel(isClient: false, peer: TrackingLabel.reservationPeer)
+            if isReserved { key.trackingMatch = TrackingMatch(label, isReply: true) }
             resimulate(key)
         }
         installKnown(key, thread)

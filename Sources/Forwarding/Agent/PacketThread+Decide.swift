@@ -40,29 +40,36 @@ extension PacketThread {
         if !simulator.verdict.missed.isEmpty || simulator.verdict.lacksNextHop, receivesRows() {
             simulate(packet, at: port)
         }
-        consultTracker(packet, at: port, thread)
+        reservedLabel = nil
+        defer { if !simulator.takenPorts.isEmpty { simulator.takenPorts = [] } }
+        guard consultTracker(packet, at: port, attempt, thread) else { return true }
         if !simulator.verdict.missed.isEmpty { refuseIfEnded(packet, at: port, thread) }
+        let need = consultOwner(packet, at: port, attempt)
         // Learn nothing from such a packet yet: it may be part of a connection that another host knows.
-        if picksUp(packet.key) || answersUnknownSYN(packet.key)
-            || lacksState && (!simulator.verdict.outputs.isEmpty || mayHaveMoved(port, packet.key))
+        if need != .nothing || picksUp(packet.key) || mayRepeatTranslation || answersUnknownSYN(packet.key)
+            || lacksState && !simulator.verdict.outputs.isEmpty
+            || packet.key.trackingMatch != nil && !packet.key.isSYN && !simulator.verdict.missed.isEmpty
         {
             if holdsForState(packet, at: port, attempt) { return false }
+            if need == .handOver { simulator.refuse(.notCaughtUp) }
         }
         if comesTooEarly(packet.key) || refusesNewConnections && simulator.verdict.beginsConnection {
             simulator.refuse(.notCaughtUp)
         }
         var simulations = 1
-        while !learnFromVerdict(thread, at: port), simulations < AgentLimits.translationAttempts {
+        while !(reserveTuples(of: packet.key, at: port) && learnFromVerdict(thread, at: port)),
+            simulations < AgentLimits.translationAttempts
+        {
             simulate(packet, at: port)
             simulations += 1
         }
+        noteShortage()
         if simulator.verdict.wait != nil {
             park(packet.owned(), .ingress(epoch.fabric.tag(port)))
             sendGenerated(thread, generation: 0)
             return true
         }
         if lacksState, simulator.verdict.outputs.isEmpty, holdsForState(packet, at: port, attempt) { return false }
-        loadEntry(for: packet.key, at: port)
         carryOut(packet, at: port, attempt, thread)
         return true
     }
@@ -82,14 +89,13 @@ extension PacketThread {
             countPacket(packet.key, length: packet.bytes.count)
         }
         defer { if isOfFlood, let refusal = generalRefusal(of: packet.key) { install(refusal, thread) } }
-        if let tracking = simulator.verdict.tracking {
+        if let tracking = simulator.verdict.tracking, simulator.verdict.translations.isEmpty {
             let tuple = packet.key.tuple
-            collector?.note(tracking, of: tuple)
             // A lookup may pass the packet up again at once, which overwrites the verdict.
             execute(decision, on: packet, attempt, thread)
-            if tracking.needsRows, case .commit(let commit)? = tracking.atSender {
+            if tracking.needsRecord, case .commit(let commit)? = tracking.atSender {
                 thread.synchronize()
-                collector?.fetch(tuple, in: commit.zone, now: now)
+                collector?.publish(tuple, in: commit.zone, now: now)
             }
         } else if simulator.verdict.fragmentSize > 0 {
             sendFragments(of: packet.owned(), decision.packetActions, thread)
@@ -124,9 +130,11 @@ extension PacketThread {
     private func installConnection(of packet: borrowing UpcallPacket, at port: PortIndex, _ thread: any DatapathThread)
     {
         var key = packet.key
-        if key.ipProtocol == IPProtocol.tcp, key.tcpFlags & TCPFlags.ack == 0 {
+        let isReserved = reservedLabel != nil && key.trackingPass != nil
+        if isReserved { key.trackingMatch = reservedLabel.map { TrackingMatch($0, isReply: false) } }
+        if key.ipProtocol == IPProtocol.tcp && key.tcpFlags & TCPFlags.ack == 0 || isReserved {
             // Segments without ACK are always decided, so that reused ports begin a new connection. All later segments have ACK.
-            key.tcpFlags = TCPFlags.ack
+            if key.ipProtocol == IPProtocol.tcp { key.tcpFlags = TCPFlags.ack }
             counters.simulated &+= 1
             resimulate(key)
         } else {
@@ -181,6 +189,13 @@ extension PacketThread {
             && !(simulator.verdict.connections.isEmpty && simulator.verdict.translations.isEmpty)
     }
 
+    /// Reports the limit for which the last simulated packet is dropped.
+    func noteShortage() {
+        guard let shortage = simulator.verdict.shortage else { return }
+        state.shortages.note(shortage)
+        if let owner = simulator.verdict.refusedOwner { state.countRefusal(shortage, of: owner) }
+    }
+
     func report(_ verdict: borrowing Verdict, _ key: FlowKey, at port: PortIndex) {
         if !verdict.logs.isEmpty { log(verdict, key, at: port) }
         guard let reason = verdict.drop else { return }
@@ -213,8 +228,15 @@ extension PacketThread {
         var news: Set<Tag> = []
         var stands = true
         var newEntries = NewLogEntries()
-        // Count connections to the port of the sender, even if the packet comes back from a service.
-        let owner = port.map { epoch.fabric.owner(of: simulator.ingress ?? $0) }
+        let owner = port.map { simulator.chargedOwner(at: $0) }
+        // The tables of rows don't know the datapath's connections, which count against the same quotas.
+        if let owner, state.isCounted(owner.tenant), simulator.verdict.beginsConnection,
+            let shortage = simulator.verdict.learned.lazy.filter(\.isOfConnection)
+                .compactMap({ [state] in state.shortage(for: $0, owner: owner) }).first
+        {
+            simulator.refuse(for: shortage, of: owner)
+            return true
+        }
         for learned in simulator.verdict.learned {
             if !isPacket, !learned.isOfConnection { continue }
             // No packet has just passed. The flow's counters tell a known translation when the last one did.
@@ -224,9 +246,12 @@ extension PacketThread {
             case .known: break
             case .conflict: stands = false
             case .refused:
-                // Drop the packet. Without its connection the answers would be dropped. An unrecorded lease could be given out twice.
-                if learned.isOfConnection { simulator.refuse() }
-                if case .lease = learned { simulator.refuse() }
+                guard learned.isNeededToForward else { break }
+                if let shortage = owner.flatMap({ state.shortage(for: learned, owner: $0) }) {
+                    simulator.refuse(for: shortage, of: nil)
+                } else {
+                    simulator.refuse()
+                }
             }
         }
         replicate(newEntries, news: news)

@@ -91,6 +91,10 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
     var stateQueryQueue = StateQueryQueue()
     /// Packets for ports that may be moving to this host.
     var strays = MovedPortBuffer()
+    /// Packets without an entry, for ports whose zones are being restored.
+    var awaitingRestore = MovedPortBuffer()
+    /// The label of the reservation that was made for the packet in hand. Its connection's later packets will match it.
+    var reservedLabel: TrackingLabel?
     var wantBudget = EventBudget(perSecond: AgentLimits.wantsPerSecond)
     /// Flows that drop packets because no host knew their connection, with the time of that decision.
     var flowsMissingState: [FlowID: UInt64] = [:]
@@ -164,11 +168,17 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
         self.counted = counted
         self.captures = captures
         self.collector = collector
-        simulator = Simulator(fabric: epoch.fabric, state: state, scope: epoch.tracking)
+        simulator = Simulator(
+            fabric: epoch.fabric, state: state, scope: epoch.tracking, interfaceMTUs: epoch.interfaceMTUs)
     }
 
     /// Re-evaluates the flows with these tags on all packet threads of this host.
     func announce(_ tags: Set<Tag>) { broadcast(.invalidate(tags)) }
+
+    /// Whether any packet waits; for simulations of whole clusters.
+    package var holdsPackets: Bool {
+        stateQueryQueue.count + strays.count + awaitingRestore.count + neighborQueue.count > 0
+    }
 
     package func post(_ message: Message) { mailbox.withLock { $0.append(message) } }
 
@@ -220,7 +230,8 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
             SimulatedPacket(
                 key: packet.key, layout: packet.layout, bytes: UnsafeRawBufferPointer(packet.bytes).bytes,
                 length: packet.length), key: UInt32(truncatingIfNeeded: packet.key.tunnelID))
-        resendAfterCollision(packet)
+        guard performArrivalTask(packet, thread) else { return }
+        noteShortage()
         let decision = decision(for: packet.key)
         // Flows for unknown keys would fill the table. Only the thread with the standing flows may install one: others would remove it as
         // idle.
@@ -287,7 +298,6 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
             own: simulator.verdict.connectionTags, drop: flow.actions.isEmpty ? simulator.verdict.drop : nil,
             account: account, share: share, isExpensive: simulator.ruleSteps > AgentLimits.freeRuleSteps)
         if let tracking = simulator.verdict.tracking {
-            collector?.note(tracking, of: sample.tuple)
             // Flows for local pairs of ports would be too many to keep.
             let isShared = sample.trackingPass == nil || epoch.tunnelPorts.contains(PortNumber(sample.inPort))
             flows.setKind(of: flow.id, isWide: tracking.isWide, isPermanent: tracking.isPermanent && isShared)
@@ -321,6 +331,7 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
         for generated in packets where isWithinRate(generated, query) {
             send(
                 generated.frame, leaving: generated.port, isRouted: generated.isRouted, answers: generated.answers,
+                borrowing: generated.borrowed,
                 isFromBridge: generated.isFromBridge, thread, generation: generation + 1)
         }
     }
@@ -349,12 +360,12 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
     /// Sends a frame that a virtual device generated, out of one of the device's ports.
     func send(
         _ frame: [UInt8], leaving port: PortIndex, isRouted: Bool = false, answers: [ConnectionUse] = [],
-        isFromBridge: Bool = false, _ thread: any DatapathThread, generation: Int
+        borrowing rows: [PathRow] = [], isFromBridge: Bool = false, _ thread: any DatapathThread, generation: Int
     ) {
         guard generation <= AgentLimits.generations else { return }
         var attempts = 0
         repeat {
-            simulateGenerated(frame, leaving: port, isRouted, answers, isFromBridge)
+            simulateGenerated(frame, leaving: port, isRouted, answers, isFromBridge, borrowing: rows)
             attempts += 1
         } while !learnFromVerdict(thread) && attempts < AgentLimits.translationAttempts
         if simulator.verdict.wait != nil {
@@ -369,7 +380,7 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
 
     func simulateGenerated(
         _ frame: [UInt8], leaving port: PortIndex, _ isRouted: Bool, _ answers: [ConnectionUse],
-        _ isFromBridge: Bool = false
+        _ isFromBridge: Bool = false, borrowing rows: [PathRow] = []
     ) {
         counters.simulated &+= 1
         frame.withUnsafeBytes { bytes in
@@ -378,7 +389,7 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
             let length = layout.networkLength > 0 ? layout.networkLength : bytes.count - Int(layout.network)
             simulator.simulateGenerated(
                 SimulatedPacket(key: key, layout: layout, bytes: bytes.bytes, length: length), leaving: port,
-                isRouted: isRouted, answers: answers, isFromBridge: isFromBridge)
+                isRouted: isRouted, answers: answers, borrowing: rows, isFromBridge: isFromBridge)
         }
     }
 }

@@ -114,6 +114,14 @@ extension PacketThread {
             && simulator.verdict.translations.contains { $0.isNew }
     }
 
+    /// Whether the last simulated packet would begin a translation that another host may still know, because this node has just
+    /// started.
+    var mayRepeatTranslation: Bool {
+        !simulator.verdict.missed.isEmpty && simulator.verdict.translations.contains(where: \.isNew) && !isCaughtUp
+    }
+
+    var isCaughtUp: Bool { epoch.fabric.hostNames.count < 2 || epoch.replication?.mayPickUp(now: now) == true }
+
     /// Whether the last simulated packet is a SYN-ACK that would begin a connection, in the wrong direction. The tunnel was probably
     /// faster than the state of its SYN.
     func answersUnknownSYN(_ key: FlowKey) -> Bool {
@@ -165,6 +173,7 @@ extension PacketThread {
             switch one {
             case .connection(let tuple, let zone): keys += FlowReplication.key(ofConnection: tuple, zone: zone)
             case .translation(let tuple, let zone): keys += FlowReplication.key(ofTranslation: tuple, zone: zone)
+            case .entry(let query): keys += FlowReplication.key(of: query)
             case .fragment: break
             }
         }

@@ -11,6 +11,8 @@ public struct DatapathConnection: Sendable, Equatable {
     public var phase: TrackingPhase
     /// Time of the last packet, monotonic nanoseconds. The kernel's is up to a second early.
     public var used: UInt64
+    /// The idle time after which the table drops the entry by itself.
+    public var timeoutSeconds = UInt32.max
 
     /// An established connection.
     public init(
@@ -20,8 +22,11 @@ public struct DatapathConnection: Sendable, Equatable {
         phase = tuple.ipProtocol == IPProtocol.tcp ? .open : .answered
     }
 
-    /// Whether the connection is established, and has been silent for so long that frequent sweeps may skip it.
-    public func isIdle(now: UInt64) -> Bool { (phase == .open || phase == .answered) && now > used &+ 10_000_000_000 }
+    /// Whether the connection has been silent for so long that frequent sweeps may skip it.
+    public func isIdle(now: UInt64) -> Bool {
+        let seconds: UInt64 = phase == .open || phase == .closing ? 10 : 2
+        return !phase.hasEnded && now > used &+ seconds * 1_000_000_000
+    }
 }
 
 /// The entries that a sweep visits.
@@ -41,9 +46,13 @@ public protocol ConnectionTracker: AnyObject, Sendable {
     func find(_ tuple: ConnectionTuple, in zone: UInt16, now: UInt64) -> DatapathConnection?
     /// Also frees expired entries.
     func sweep(_ scope: TrackerSweep, now: UInt64, _ body: (DatapathConnection) -> Void) throws
-    /// Adds a client's entry that accepts any sequence numbers. Returns false if one of its tuples is taken.
+    /// Adds a parked entry that accepts any sequence numbers. Returns false if one of its tuples is taken.
     @discardableResult
     func add(_ connection: DatapathConnection, now: UInt64) -> Bool
+    /// Keeps an entry from expiring until its next packet. The caller removes it when its lifetime is over.
+    func park(_ connection: DatapathConnection, now: UInt64)
+    /// Sets an entry's phase, and lets it accept any sequence numbers. A reservation's label makes it a reservation.
+    func update(_ connection: DatapathConnection)
     func remove(_ connection: DatapathConnection)
     /// Announces the node's stop. A table that the next node won't see drops new connections of clients from now on.
     func retire()

@@ -25,6 +25,13 @@ extension Fabric {
             && TunnelKeys.Tracked.allCases.allSatisfy { port(ofTrackedKey: record.tunnelKey | $0.rawValue) != nil }
     }
 
+    /// Names a port in the records of connections. The name survives a rename, and no later port gets it.
+    package func trackingID(of index: PortIndex) -> Tag {
+        let record = ports[Int(index.value)]
+        // A router's ports to all hosts share one key.
+        return record.isOutside ? record.tag : Tag(bits: mix(UInt64(record.tunnelKey), 0x7ac4_1d00_0000_0047))
+    }
+
     /// Stands for all tagged VLANs in ``arrivals``.
     package static let anyTag: UInt16 = 0xffff
 

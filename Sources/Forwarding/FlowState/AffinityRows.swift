@@ -20,7 +20,9 @@ struct AffinityKey: LearnedKey {
     var digestKey: UInt64 { tag.bits }
     var family: AddressFamily { client.family }
     var tag: Tag { .affinity(of: client, pool: pool) }
-    var machine: (address: IPAddress, zone: Tag)? { (client, pool) }
+    func isEnded(_ value: Value, _ ends: (IPAddress, IPAddress, _ zone: Tag) -> Bool) -> Bool {
+        ends(client, client, pool)
+    }
     func port(_ value: Value) -> Tag { pool }
     static func digest(_ value: Value) -> UInt64 { mix(value.member, UInt64(value.seconds) | 1 << 32) }
     func write(_ value: Value, into out: inout ByteWriter) {
@@ -29,7 +31,7 @@ struct AffinityKey: LearnedKey {
         out.number(value.member)
         out.number(value.seconds)
     }
-    static func value(reading reader: inout ByteReader) throws(MalformedBytes) -> Value {
+    func value(reading reader: inout ByteReader) throws(MalformedBytes) -> Value {
         Value(member: try reader.number(), seconds: try reader.number())
     }
 }

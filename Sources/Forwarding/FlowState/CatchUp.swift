@@ -17,6 +17,8 @@ struct CatchUp {
     /// may be known to a single other host, and would break with another port.
     func mayPickUp(now: UInt64) -> Bool { end.map { uncompared.isEmpty || now >= $0 } ?? false }
 
+    func hasCompared(_ peer: PeerID) -> Bool { !uncompared.contains(peer) }
+
     mutating func setPeers(_ peers: Set<PeerID>) { uncompared = isCaughtUp ? uncompared.intersection(peers) : peers }
 
     mutating func compared(_ peer: PeerID, now: UInt64) {

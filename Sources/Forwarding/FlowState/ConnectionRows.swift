@@ -14,13 +14,15 @@ final class ConnectionRows: TrackedRows {
     }
     let state: Mutex<State>
     let ended: EndedRows
-    let fetcher = RowFetcher()
     private let replicationLog: ReplicationLog
 
     init(_ replicationLog: ReplicationLog, _ ended: EndedRows, seed: UInt64) {
         self.replicationLog = replicationLog
         self.ended = ended
-        state = Mutex(State(table: ConnectionTable(seed: seed, limit: StateLimits.connections)))
+        state = Mutex(
+            State(
+                table: ConnectionTable(
+                    seed: seed, limit: StateLimits.connections, standard: StateLimits.connectionBounds)))
     }
 
     static var kind: RowKind { .connection }
@@ -34,6 +36,18 @@ final class ConnectionRows: TrackedRows {
             state.now = max(state.now, now)
             let noted = state.table.note(tuple, zone: zone, flags: flags, owner: owner, now: now)
             return state.table.records.replicate(noted, as: .connection, replicationLog, &newEntries)
+        }
+    }
+
+    var occupancy: Int { state.withLock { $0.table.count } }
+
+    func evict(_ candidate: EvictionCandidate, now: UInt64) -> [Tag] {
+        state.withLock { state in
+            var gone: [Tag] = []
+            if state.table.records.hasRow(at: candidate.place, stamp: candidate.stamp) {
+                state.table.remove(candidate.place, now, &gone)
+            }
+            return gone
         }
     }
 

@@ -63,12 +63,14 @@ final class EndedRows: Sendable {
 
     func takeUnwritten() -> [Entry] { state.withLock { exchange(&$0.unwritten, with: []) } }
 
+    func mayRefuse(_ stamp: RowStamp) -> Bool { stamp.milliseconds <= latest.load(ordering: .relaxed) }
+
     /// Whether a row belongs to a machine that is gone.
     ///
     /// - Parameter age: time since the row was used, nanoseconds.
     func refuses(_ one: IPAddress, _ other: IPAddress, in zone: Tag, stamp: RowStamp, age: UInt64, now: UInt64) -> Bool
     {
-        guard stamp.milliseconds <= latest.load(ordering: .relaxed) else { return false }
+        guard mayRefuse(stamp) else { return false }
         return state.withLock { state in
             let current = state.stamps.milliseconds(now: now)
             let used = current - min(current, age / 1_000_000)
@@ -126,18 +128,25 @@ extension StateTable {
         while let place = next {
             next = translations.state.withLock { $0.table.end(set, from: place, looking: step, now: now, &gone) }
         }
+        let addresses = Set(endings.map(\.address))
+        let records = records { key, record in
+            let ends = [key.tuple.source, key.tuple.destination, record.delivered.source, record.delivered.destination]
+            return (addresses.contains(nil) || ends.contains(where: addresses.contains))
+                && key.isEnded(record) { set.ends($0, $1, in: $2) }
+        }
+        for record in records { _ = entries.forget(record.key, now: now) }
         for ending in endings {
             if let client = ending.address { _ = affinities.forget(.init(client: client, pool: ending.zone), now: now) }
         }
         return Set(gone)
     }
 
-    /// Whether a connection was ended by command in the last hours.
+    /// Whether a connection was ended by command in the last days.
     package func wasEnded(_ missed: MissedState) -> Bool {
         switch missed {
         case .connection(let tuple, let zone), .translation(let tuple, let zone):
             ended.contains(Ending(tuple, in: zone))
-        case .fragment: false
+        case .fragment, .entry: false
         }
     }
 

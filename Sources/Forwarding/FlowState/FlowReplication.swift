@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import FlowTables
 import Gossip
+import Linux
 import Synchronization
 import Wire
 
@@ -58,6 +59,7 @@ package final class FlowReplication: Sendable {
     private let catchUp = Mutex(CatchUp())
     private let flushes = Mutex(Flushing())
     private let recentRequesters = RecentRequesters()
+    private let recordRequests = Mutex(RecordRequests())
 
     private struct Flushing {
         /// Delay before new rows are sent to all, so that they share datagrams, nanoseconds.
@@ -118,7 +120,12 @@ package final class FlowReplication: Sendable {
     package var isCaughtUp: Bool { catchUp.withLock { $0.isCaughtUp } }
     /// See ``CatchUp/mayPickUp(now:)``.
     package func mayPickUp(now: UInt64) -> Bool { catchUp.withLock { $0.mayPickUp(now: now) } }
-    package func comparedInFull(with peer: PeerID, now: UInt64) { catchUp.withLock { $0.compared(peer, now: now) } }
+    package func comparedInFull(with peer: PeerID, now: UInt64) {
+        catchUp.withLock { $0.compared(peer, now: now) }
+        table.recordRequestNews.closure?()
+    }
+    /// Whether this host has compared its tables with a peer since its start.
+    package func hasCompared(with peer: PeerID) -> Bool { catchUp.withLock { $0.hasCompared(peer) } }
     /// Marks this host as caught up, because there is no host to compare its tables with.
     package func setCaughtUp() { catchUp.withLock { $0.giveUp() } }
 
@@ -224,6 +231,54 @@ package final class FlowReplication: Sendable {
         return out.bytes
     }
 
+    /// Encodes a query for ``want(_:_:from:now:)``.
+    package static func key(of query: EntryQuery) -> [UInt8] {
+        var out = ByteWriter()
+        query.write(into: &out)
+        return out.bytes
+    }
+
+    // MARK: - Record requests
+
+    /// Asks peers to publish the connections of a port, until the request is canceled. See ``RecordRequests``.
+    package func requestRecords(of port: UInt32, from peers: Set<PeerID>, now: UInt64) -> UInt64 {
+        defer { onPending() }
+        return recordRequests.withLock { $0.begin(port: port, peers: peers, now: now) }
+    }
+
+    package func pendingPeers(of request: UInt64) -> Set<PeerID> {
+        recordRequests.withLock { $0.pendingPeers(of: request) }
+    }
+    package func cancel(request: UInt64) { recordRequests.withLock { $0.cancel(request) } }
+
+    /// The requests of other hosts whose records this host has yet to write.
+    package var waitingRequests: [RecordRequests.Received] { recordRequests.withLock { $0.waiting } }
+
+    package func notePublished(_ requests: [RecordRequests.Received], now: UInt64) {
+        // Few hosts know a connection without a reply. The requester would give it another source port, or refuse its reply.
+        let (log, requesters) = (table.replicationLog, Set(requests.map(\.peer)).sorted())
+        for entries in table.translations.logUnanswered(in: log) + table.connections.logUnanswered(in: log) {
+            replicate(entries, first: requesters, now: now)
+        }
+        let head = table.head
+        recordRequests.withLock { $0.notePublished(requests, head: head) }
+        sendRecordRequests(now)
+        onPending()
+    }
+
+    private func sendRecordRequests(_ now: UInt64) {
+        let frames = recordRequests.withLock { requests in
+            requests.isIdle
+                ? []
+                : requests.frames(now: now) { peer, entry in
+                    table.replicationLog.replicator.withLock { $0.hasAcknowledged(peer, through: entry) }
+                }
+        }
+        for (peer, frame) in frames { send(frame, to: peer) }
+    }
+
+    // MARK: - Datagrams
+
     package func send(_ message: MembershipMessage, to peer: PeerID) { send(.membership(message), to: peer) }
 
     private func send(_ frame: GossipFrame, _ more: GossipFrame? = nil, to peer: PeerID, isPush: Bool = false) {
@@ -269,16 +324,32 @@ package final class FlowReplication: Sendable {
                     let forgotten = recentRequesters.note(peer, unknown, now: now)
                     if forgotten > 0 { counted.withLock { $0.forgottenRequesters &+= UInt64(forgotten) } }
                     // A host that has just started can't tell whether state is unknown to all.
-                    if !unknown.isEmpty, isCaughtUp { send(.unknown(unknown.map(\.bits)), to: peer) }
-                    if rows.isEmpty { break }
-                    counted.withLock { $0.found &+= 1 }
-                    send(.found(rows), to: peer)
+                    let rest: GossipFrame? = !unknown.isEmpty && isCaughtUp ? .unknown(unknown.map(\.bits)) : nil
+                    if !rows.isEmpty {
+                        counted.withLock { $0.found &+= 1 }
+                        send(.found(rows), rest, to: peer)
+                    } else if let rest {
+                        send(rest, to: peer)
+                    }
                 } catch { spoil() }
-            case .unknown(let tags): note(unknown: Set(tags.map(Tag.init(bits:))), from: peer, now: now)
+            case .unknown(let tags):
+                // The rows of the same datagram come first.
+                if !news.isEmpty { onNews(exchange(&news, with: [])) }
+                note(unknown: Set(tags.map(Tag.init(bits:))), from: peer, now: now)
             case .membership(let message): onMembership(peer, message)
             case .clock(let milliseconds): table.follow(clock: milliseconds, now: now)
             case .heads, .missing, .forgotten:
                 perform(table.replicationLog.replicator.withLock { $0.received(frame, from: peer, now: now) }, now)
+                sendRecordRequests(now)
+            case .publish(let id, let port):
+                // A peer that has just started must count as heard, or it gets no rows.
+                perform(table.replicationLog.replicator.withLock { $0.received(frame, from: peer, now: now) }, now)
+                let request = RecordRequests.Received(peer: peer, id: id, port: port)
+                if recordRequests.withLock({ $0.note(request, now: now) }) { table.recordRequestNews.closure?() }
+                sendRecordRequests(now)
+            case .published(let id):
+                recordRequests.withLock { $0.noteAnswer(to: id, from: peer) }
+                table.recordRequestNews.closure?()
             }
         }
         if !news.isEmpty { onNews(news) }
@@ -308,10 +379,12 @@ package final class FlowReplication: Sendable {
             return (effects, replicator.nextDue, replicator.isPending(now: now))
         }
         perform(effects, now)
+        sendRecordRequests(now)
+        let nextRequest = recordRequests.withLock { $0.nextDue }
         return flushes.withLock { flushes in
             // Rows that exceeded a limit of this flush go with the next one.
             if isPending, flushes.due == nil { flushes.due = now &+ flushes.gather }
-            return min(next, flushes.due ?? .max, flushes.nextWant)
+            return min(next, flushes.due ?? .max, flushes.nextWant, nextRequest)
         }
     }
 

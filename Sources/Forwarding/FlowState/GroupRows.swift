@@ -40,5 +40,5 @@ struct GroupKey: LearnedKey {
             group: group, source: source, family, vlan: vlan, bridge: try reader.tag(), port: try reader.tag())
     }
     init(_ member: GroupMember) { self.member = member }
-    static func value(reading reader: inout ByteReader) throws(MalformedBytes) -> UInt32 { try reader.number() }
+    func value(reading reader: inout ByteReader) throws(MalformedBytes) -> UInt32 { try reader.number() }
 }

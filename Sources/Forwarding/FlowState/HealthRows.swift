@@ -30,7 +30,7 @@ struct HealthKey: LearnedKey {
         out.number(value.detail)
         out.number(value.since)
     }
-    static func value(reading reader: inout ByteReader) throws(MalformedBytes) -> MemberHealth {
+    func value(reading reader: inout ByteReader) throws(MalformedBytes) -> MemberHealth {
         let isUp: UInt8 = try reader.number()
         let finding: UInt8 = try reader.number()
         guard let known = MemberHealth.Finding(rawValue: finding) else {

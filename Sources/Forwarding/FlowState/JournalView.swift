@@ -24,8 +24,8 @@ enum JournalView {
 
     /// Columns: kind, protocol, source, source port, destination, destination port, zone, time of writing.
     static let select: String = {
-        // Connections and translations start with form, protocol, zone, source, destination and ports.
-        let flow = "\(kind) IN (1, 2)"
+        // These rows start with form, protocol, zone or owner, source, destination and ports.
+        let flow = "\(kind) IN (1, 2, 10)"
         let names = RowKind.allCases.map { "WHEN \($0.rawValue) THEN '\($0)'" }.joined(separator: " ")
         return """
             SELECT CASE \(kind) \(names) END AS kind, \

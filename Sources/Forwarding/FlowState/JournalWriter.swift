@@ -41,8 +41,6 @@ package final class JournalWriter: Sendable {
     private static let idleSeconds = 60
     /// Attempts to open a locked file at start. Each takes ``Database/busyTimeoutMilliseconds``.
     private static let attempts = 5
-    /// For each table. Keeps a flood from delaying the node's stop.
-    private static let maxUnsharedRows = 16_384
 
     /// Restores the rows of an earlier run and starts writing. Returns when the rows are restored.
     ///
@@ -274,8 +272,8 @@ package final class JournalWriter: Sendable {
     private func writeUnshared(_ journal: Journal) throws(SQLiteError) {
         let now = monotonicNanoseconds()
         var out = ByteWriter()
-        table.connections.encodeUnshared(limit: Self.maxUnsharedRows, now: now, into: &out)
-        table.translations.encodeUnshared(limit: Self.maxUnsharedRows, now: now, into: &out)
+        table.connections.encodeUnshared(limit: StateLimits.unansweredRows, now: now, into: &out)
+        table.translations.encodeUnshared(limit: StateLimits.unansweredRows, now: now, into: &out)
         var batch = Batch(bytes: out.bytes)
         table.measure(out.bytes, &batch.ends)
         try write(journal, &batch)

@@ -19,18 +19,26 @@ protocol LearnedKey: Hashable, Sendable {
     var digestKey: UInt64 { get }
     var family: AddressFamily { get }
     var tag: Tag { get }
+    /// The tags of verdicts that a new value may change.
+    func tags(_ value: Value) -> [Tag]
     /// Secondary keys, each of which finds one entry.
     func secondaryKeys(_ value: Value) -> [UInt64]
+    /// Decides between entries with the same secondary key, ahead of their stamps; `nil`: the entry that changed last wins.
+    static func rank(_ value: Value) -> Int?
     /// Key of a list that several entries share.
     var list: UInt64? { get }
-    /// The address and zone of the machine that the entry ends with; `nil`: it outlives machines.
-    var machine: (address: IPAddress, zone: Tag)? { get }
+    /// Whether the entry ends with a workload. `ends` tells that for two addresses in a zone.
+    func isEnded(_ value: Value, _ ends: (IPAddress, IPAddress, _ zone: Tag) -> Bool) -> Bool
+    /// A datagram has room for a fixed number of log entries, so a large row takes several.
+    static var logEntries: Int { get }
+    /// What a full table lacks.
+    static var resource: Shortage.Resource { get }
     /// The port, or another holder of a limit, that an entry counts for.
     func port(_ value: Value) -> Tag
     static func digest(_ value: Value) -> UInt64
     func write(_ value: Value, into out: inout ByteWriter)
     init(reading reader: inout ByteReader, _ form: UInt8) throws(MalformedBytes)
-    static func value(reading reader: inout ByteReader) throws(MalformedBytes) -> Value
+    func value(reading reader: inout ByteReader) throws(MalformedBytes) -> Value
     /// The fact to confirm before the entry expires; `nil` if it isn't confirmed.
     func learned(_ value: Value) -> Learned?
 }
@@ -41,7 +49,23 @@ extension LearnedKey {
     func learned(_ value: Value) -> Learned? { nil }
     func secondaryKeys(_ value: Value) -> [UInt64] { [] }
     var list: UInt64? { nil }
-    var machine: (address: IPAddress, zone: Tag)? { nil }
+    func tags(_ value: Value) -> [Tag] { [tag] }
+    static func rank(_ value: Value) -> Int? { nil }
+    func isEnded(_ value: Value, _ ends: (IPAddress, IPAddress, _ zone: Tag) -> Bool) -> Bool { false }
+    static var logEntries: Int { 1 }
+    static var resource: Shortage.Resource {
+        switch kind {
+        case .connection: .connections
+        case .translation: .translations
+        case .station, .neighbor: .stations
+        case .affinity: .affinities
+        case .lease: .leases
+        case .health: .healths
+        case .group: .groups
+        case .route: .routes
+        case .entry: .records
+        }
+    }
     static func validity(_ value: Value) -> UInt64? { nil }
 }
 
@@ -71,6 +95,10 @@ final class LearnedBounds: Sendable {
             counts.ofPort[port, default: 0] += 1
             return true
         }
+    }
+
+    func hasRoom(_ port: Tag) -> Bool {
+        counts.withLock { $0.total < limits.total && $0.ofPort[port, default: 0] < limits.perPort }
     }
 
     func give(back port: Tag) {

@@ -31,6 +31,7 @@ final class LearnedRows<Key: LearnedKey>: RowTable {
         var isOver = false
         var expires: UInt64 { used &+ lifetime &+ (isOwn ? 0 : lifetime / 8) }
         var lifetime: UInt64 { Key.lifetime(value) }
+        var row: Row { Row(key: key, value: value, stamp: stamp, used: used) }
     }
     private struct State {
         var places: [Key: Int32] = [:]
@@ -47,14 +48,25 @@ final class LearnedRows<Key: LearnedKey>: RowTable {
     private let replicationLog: ReplicationLog
     private let bounds: LearnedBounds
     private let ended: EndedRows?
-    private let changed: (@Sendable (Key) -> Void)?
+    private let shortages: Shortages
+    private let changed: Observer?
 
-    /// - Parameter changed: called for each entry that is added, removed or replaced by another value. The table is locked
-    ///   meanwhile.
+    /// Called for each entry that is added, removed or replaced by another value. The table is locked meanwhile.
+    typealias Observer = @Sendable (Key, _ old: Key.Value?, _ new: Key.Value?) -> Void
+
+    /// An entry with its times.
+    struct Row {
+        var key: Key
+        var value: Key.Value
+        var stamp: RowStamp
+        var used: UInt64
+    }
+
     init(
-        _ replicationLog: ReplicationLog, _ bounds: LearnedBounds = LearnedBounds(Key.limits),
-        ended: EndedRows? = nil, changed: (@Sendable (Key) -> Void)? = nil
+        _ replicationLog: ReplicationLog, _ shortages: Shortages, _ bounds: LearnedBounds = LearnedBounds(Key.limits),
+        ended: EndedRows? = nil, changed: Observer? = nil
     ) {
+        self.shortages = shortages
         self.replicationLog = replicationLog
         self.bounds = bounds
         self.ended = ended
@@ -81,11 +93,34 @@ final class LearnedRows<Key: LearnedKey>: RowTable {
         }
     }
 
+    func row(_ key: Key) -> Row? { state.withLock { state in state.places[key].map { state.entries[Int($0)].row } } }
+
     /// Finds an entry by one of its secondary keys.
-    func entry(secondaryKey: UInt64) -> (key: Key, value: Key.Value)? {
-        state.withLock { state in
-            state.secondaryPlaces[secondaryKey].map { (state.entries[Int($0)].key, state.entries[Int($0)].value) }
+    func entry(secondaryKey: UInt64) -> Row? {
+        state.withLock { state in state.secondaryPlaces[secondaryKey].map { state.entries[Int($0)].row } }
+    }
+
+    /// Calls `body` with each entry until it returns false. The table isn't locked meanwhile.
+    func visit(_ body: (Row) -> Bool) {
+        var next: Int? = 0
+        while let first = next {
+            let part: [Entry]
+            (part, next) = slice(from: first)
+            for entry in part where entry.isTaken && !body(entry.row) { return }
         }
+    }
+
+    /// A copy of some places, and the place that follows. A reference to the whole array would make the next change copy it.
+    private func slice(from first: Int) -> ([Entry], next: Int?) {
+        state.withLock { state in
+            let end = min(first + StateLimits.expiryStep, state.entries.count)
+            return (state.entries[min(first, end)..<end].map(\.self), end < state.entries.count ? end : nil)
+        }
+    }
+
+    /// The limit that keeps a new entry out.
+    func shortage(for key: Key, _ value: Key.Value) -> Shortage? {
+        row(key) != nil || bounds.hasRoom(key.port(value)) ? nil : Shortage(Key.resource, of: key.port(value))
     }
 
     /// Keys of the valid entries in a shared list.
@@ -115,18 +150,18 @@ final class LearnedRows<Key: LearnedKey>: RowTable {
         let place: Int32
         if let known = state.places[entry.key] {
             let old = state.entries[Int(known)].value
-            if old != entry.value { changed?(entry.key) }
             if entry.key.port(old) != port {
-                guard bounds.take(port) else { return nil }
+                guard take(port) else { return nil }
                 bounds.give(back: entry.key.port(old))
             }
+            if old != entry.value { changed?(entry.key, old, entry.value) }
             toggle(&state, known, isAdded: false, now)
             dropSecondaryKeys(&state, known)
             state.entries[Int(known)] = entry
             place = known
         } else {
-            guard bounds.take(port) else { return nil }
-            changed?(entry.key)
+            guard take(port) else { return nil }
+            changed?(entry.key, nil, entry.value)
             if let free = state.free.popLast() {
                 place = free
                 state.entries[Int(place)] = entry
@@ -137,9 +172,37 @@ final class LearnedRows<Key: LearnedKey>: RowTable {
             state.places[entry.key] = place
             if let list = entry.key.list { state.lists[list, default: []].append(place) }
         }
-        for key in entry.key.secondaryKeys(entry.value) { state.secondaryPlaces[key] = place }
+        claimSecondaryKeys(&state, place)
         toggle(&state, place, isAdded: true, now)
         return place
+    }
+
+    private func take(_ port: Tag) -> Bool {
+        if bounds.take(port) { return true }
+        shortages.note(Shortage(Key.resource, of: port))
+        return false
+    }
+
+    /// Returns whether the entry has won a key that it lacked.
+    @discardableResult
+    private func claimSecondaryKeys(_ state: inout State, _ place: Int32) -> Bool {
+        let entry = state.entries[Int(place)]
+        var hasWon = false
+        for key in entry.key.secondaryKeys(entry.value) {
+            if let rank = Key.rank(entry.value), let rival = state.secondaryPlaces[key].map({ state.entries[Int($0)] }),
+                (Key.rank(rival.value) ?? 0, rival.stamp) >= (rank, entry.stamp)
+            {
+                continue
+            }
+            (state.secondaryPlaces[key], hasWon) = (place, true)
+        }
+        return hasWon
+    }
+
+    private func announce(_ state: inout State, _ place: Int32, _ newEntries: inout NewLogEntries) {
+        for _ in 0..<Key.logEntries {
+            state.entries[Int(place)].entry = replicationLog.append(RowHandle(Key.kind, place), true, &newEntries)
+        }
     }
 
     private func dropSecondaryKeys(_ state: inout State, _ place: Int32) {
@@ -151,7 +214,7 @@ final class LearnedRows<Key: LearnedKey>: RowTable {
 
     private func remove(_ state: inout State, _ place: Int32, _ now: UInt64) {
         let entry = state.entries[Int(place)]
-        changed?(entry.key)
+        changed?(entry.key, entry.value, nil)
         toggle(&state, place, isAdded: false, now)
         dropSecondaryKeys(&state, place)
         bounds.give(back: entry.key.port(entry.value))
@@ -166,10 +229,15 @@ final class LearnedRows<Key: LearnedKey>: RowTable {
     }
 
     /// Records what packets on this host teach.
-    func learn(_ key: Key, _ value: Key.Value, now: UInt64, _ newEntries: inout NewLogEntries) -> LearnOutcome {
+    ///
+    /// - Parameter after: a stamp that the entry must outdate, even if its value is unchanged.
+    func learn(_ key: Key, _ value: Key.Value, after: RowStamp? = nil, now: UInt64, _ newEntries: inout NewLogEntries)
+        -> LearnOutcome
+    {
         state.withLock { state in
             let known = state.places[key].map { state.entries[Int($0)] }
-            if let known, known.value == value, let place = state.places[key] {
+            if let known, known.value == value, after == nil, let place = state.places[key] {
+                if Key.rank(value) != nil { claimSecondaryKeys(&state, place) }
                 state.entries[Int(place)].used = max(known.used, now)
                 state.entries[Int(place)].isConfirming = false
                 state.entries[Int(place)].isOwn = true
@@ -178,14 +246,15 @@ final class LearnedRows<Key: LearnedKey>: RowTable {
                 state.entries[Int(place)].lastNotified = now
                 state.entries[Int(place)].replicatedUse = now
                 toggle(&state, place, isAdded: true, now)
-                state.entries[Int(place)].entry = replicationLog.append(RowHandle(Key.kind, place), true, &newEntries)
+                announce(&state, place, &newEntries)
                 return .known
             }
+            let stamp = state.stamps.next(after: max(known?.stamp ?? .none, after ?? .none), now: now)
             let entry = Entry(
-                key: key, value: value, stamp: state.stamps.next(after: known?.stamp ?? .none, now: now), used: now,
+                key: key, value: value, stamp: stamp, used: now,
                 lastNotified: now, replicatedUse: now, isOwn: true)
             guard let place = put(&state, entry, now) else { return .refused }
-            state.entries[Int(place)].entry = replicationLog.append(RowHandle(Key.kind, place), true, &newEntries)
+            announce(&state, place, &newEntries)
             return .news
         }
     }
@@ -261,7 +330,7 @@ final class LearnedRows<Key: LearnedKey>: RowTable {
         _ reader: inout ByteReader, _ form: UInt8, older: UInt64 = 0
     ) throws(MalformedBytes) -> (key: Key, value: Key.Value, stamp: RowStamp, age: UInt64) {
         let key = try Key(reading: &reader, form)
-        return try (key, Key.value(reading: &reader), RowStamp(bits: reader.number()), reader.age(plus: older))
+        return try (key, key.value(reading: &reader), RowStamp(bits: reader.number()), reader.age(plus: older))
     }
 
     func skip(_ reader: inout ByteReader, _ form: UInt8) throws(MalformedBytes) { _ = try read(&reader, form) }
@@ -279,8 +348,8 @@ final class LearnedRows<Key: LearnedKey>: RowTable {
         _ reader: inout ByteReader, _ form: UInt8, older: UInt64, now: UInt64, _ news: inout Set<Tag>
     ) throws(MalformedBytes) -> RowEffect {
         let (key, value, stamp, age) = try read(&reader, form, older: older)
-        if let ended, let (address, zone) = key.machine,
-            ended.refuses(address, address, in: zone, stamp: stamp, age: age, now: now)
+        if let ended, ended.mayRefuse(stamp),
+            key.isEnded(value, { ended.refuses($0, $1, in: $2, stamp: stamp, age: age, now: now) })
         {
             return .none
         }
@@ -290,7 +359,12 @@ final class LearnedRows<Key: LearnedKey>: RowTable {
             state.stamps.follow(stamp.milliseconds, now: now)
             let entry = Entry(
                 key: key, value: value, stamp: stamp, used: used, lastNotified: now, replicatedUse: used, isOwn: false)
-            guard age < entry.lifetime + entry.lifetime / 8 else { return false }
+            guard age < entry.lifetime + entry.lifetime / 8 else {
+                // An older version may have a longer lifetime, as when a journal has a connection and then its end.
+                guard let place = state.places[key], state.entries[Int(place)].stamp < stamp else { return false }
+                remove(&state, place, now)
+                return true
+            }
             if let place = state.places[key] {
                 let known = state.entries[Int(place)]
                 guard stamp >= known.stamp else { return false }
@@ -300,23 +374,24 @@ final class LearnedRows<Key: LearnedKey>: RowTable {
                     known.value == value || Key.digest(value) < Key.digest(known.value)
                 {
                     guard known.value == value else { return false }
-                    guard used > known.replicatedUse else { return false }
+                    let hasWon = Key.rank(value) != nil && claimSecondaryKeys(&state, place)
+                    guard used > known.replicatedUse else { return hasWon }
                     effect = .changed
                     state.entries[Int(place)].replicatedUse = used
                     state.entries[Int(place)].lastNotified = now
                     if used &+ known.lifetime > now { toggle(&state, place, isAdded: true, now) }
-                    guard used > known.used else { return false }
+                    guard used > known.used else { return hasWon }
                     state.entries[Int(place)].used = used
                     state.entries[Int(place)].isOwn = false
                     state.entries[Int(place)].isConfirming = false
-                    return false
+                    return hasWon
                 }
                 effect = .changed
                 return put(&state, entry, now) != nil && known.value != value
             }
             return put(&state, entry, now) != nil
         }
-        if isNews { news.insert(key.tag) }
+        if isNews { news.formUnion(key.tags(value)) }
         return isNews ? .changed : effect
     }
 
@@ -331,7 +406,11 @@ final class LearnedRows<Key: LearnedKey>: RowTable {
     func find(
         _ reader: inout ByteReader, _ form: UInt8, now: UInt64, into out: inout ByteWriter
     ) throws(MalformedBytes) {
-        let key = try Key(reading: &reader, form)
+        write(try Key(reading: &reader, form), now: now, into: &out)
+    }
+
+    /// Appends the row with a key, if there is one.
+    func write(_ key: Key, now: UInt64, into out: inout ByteWriter) {
         let found = state.withLock { state in state.places[key].map { state.entries[Int($0)] } }
         if let found { write(found, now, into: &out) }
     }
@@ -340,14 +419,17 @@ final class LearnedRows<Key: LearnedKey>: RowTable {
         buckets: [Bool], all: Bool, from place: Int32, bytes limit: Int, now: UInt64,
         into out: inout ByteWriter
     ) -> Int32? {
-        let entries = state.withLock { $0.entries }
-        for place in Int(max(0, place))..<max(Int(max(0, place)), entries.count) {
-            let entry = entries[place]
-            guard entry.isTaken, buckets[TableDigest.bucket(entry.key.digestKey)],
-                entry.replicatedUse &+ entry.lifetime > now &+ (all ? 0 : StateLimits.comparedNanoseconds)
-            else { continue }
-            write(entry, now, into: &out)
-            if out.bytes.count >= limit { return Int32(place + 1) }
+        var next: Int? = Int(max(0, place))
+        while let first = next {
+            let part: [Entry]
+            (part, next) = slice(from: first)
+            for (place, entry) in zip(first..., part) {
+                guard entry.isTaken, buckets[TableDigest.bucket(entry.key.digestKey)],
+                    entry.replicatedUse &+ entry.lifetime > now &+ (all ? 0 : StateLimits.comparedNanoseconds)
+                else { continue }
+                write(entry, now, into: &out)
+                if out.bytes.count >= limit { return Int32(place + 1) }
+            }
         }
         return nil
     }

@@ -43,7 +43,7 @@ struct LeaseKey: LearnedKey {
         out.number(value.lease.seconds)
         out.number(value.port.bits)
     }
-    static func value(reading reader: inout ByteReader) throws(MalformedBytes) -> Value {
+    func value(reading reader: inout ByteReader) throws(MalformedBytes) -> Value {
         Value(
             lease: Lease(client: try reader.number(), seconds: try reader.number()), port: try reader.tag())
     }

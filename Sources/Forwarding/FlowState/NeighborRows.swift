@@ -20,7 +20,7 @@ struct NeighborKey: LearnedKey {
         out.number(UInt16(truncatingIfNeeded: value.bits >> 32))
         out.number(UInt32(truncatingIfNeeded: value.bits))
     }
-    static func value(reading reader: inout ByteReader) throws(MalformedBytes) -> MACAddress {
+    func value(reading reader: inout ByteReader) throws(MalformedBytes) -> MACAddress {
         let high: UInt16 = try reader.number()
         let low: UInt32 = try reader.number()
         return MACAddress(bits: UInt64(high) << 32 | UInt64(low))

@@ -56,7 +56,7 @@ package struct RouteKey: LearnedKey {
         prefix = Prefix(address, length: length)
         port = try reader.tag()
     }
-    static func value(reading reader: inout ByteReader) throws(MalformedBytes) -> UplinkRoute {
+    func value(reading reader: inout ByteReader) throws(MalformedBytes) -> UplinkRoute {
         let metric: UInt32 = try reader.number()
         let count: UInt8 = try reader.number()
         guard Int(count) <= UplinkRoute.mostGateways else { throw MalformedBytes("a route with \(count) next hops") }

@@ -24,6 +24,8 @@ package enum RowKind: UInt8, Sendable, CaseIterable {
     case group = 8
     /// Routes learned by the daemons of uplinks (``RouteKey``).
     case route = 9
+    /// Copies of conntrack entries (``EntryRecord``), from ``TunnelKeys/recordsFormat`` on.
+    case entry = 10
 }
 
 /// A row's table and its place there. The replication log stores it as `bits`.

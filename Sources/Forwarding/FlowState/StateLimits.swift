@@ -50,20 +50,25 @@ package enum StateLimits {
     package static let connections = 1_048_576
     /// Places of each table that one step of expiry checks while the table is locked.
     static let expiryStep = 1024
-    /// Default limits of connections per port and per tenant.
+    /// Records of connections that datapaths track, in the whole cluster.
+    package static let records = 2_097_152
+    package static let recordsPerTenant = records / 8 * 7
+    /// Default limits of connections per port and per tenant. They apply only while the table is nearly full.
     package static let connectionBounds = ConnectionBounds(perPort: 65_536, perTenant: 262_144)
     /// Default limits of translated connections per port and per tenant.
     package static let translationBounds = ConnectionBounds(perPort: 65_536, perTenant: 131_072)
+    /// Rows without a reply that a barrier sends, or a stopping node saves. A flood must delay neither.
+    static let unansweredRows = 16_384
     /// Known translated connections.
     package static let translations = 524_288
-    /// Packets whose fragments are being translated.
+    /// The latest packets whose fragments can be translated.
     package static let fragments = 16_384
-    /// Time for which a packet's first fragment is remembered. It matches the reassembly timeout (RFC 8200 section 4.5).
+    /// Time for which a packet's first fragment is remembered at least, if there is room. It matches the reassembly timeout (RFC 8200 section 4.5).
     package static let fragmentNanoseconds: UInt64 = 30_000_000_000
     /// Addresses of machines that are gone, counted once for each device that knew them.
     package static let endings = 131_072
-    /// Time for which their rows are refused. It exceeds the default lifetime of an open TCP connection.
-    static let endedMilliseconds: UInt64 = 3 * 3_600_000
+    /// Time for which their rows are refused. Other hosts keep a row a quarter longer than its lifetime, which is at most a week.
+    static let endedMilliseconds: UInt64 = 9 * 86_400_000
     /// Time within which hosts are taken to adopt the same topology.
     static let endedGraceMilliseconds: UInt64 = 2000
     /// Places of a table that are searched for such rows while it is locked.

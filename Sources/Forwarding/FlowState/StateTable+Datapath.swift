@@ -1,29 +1,121 @@
 // SPDX-License-Identifier: Apache-2.0
+// SPDX-License-Identifier: Apache-2.0
+// SPDX-License-Identifier: Apache-2.0
 import FlowTables
 import Linux
 import Synchronization
 import Wire
 
-/// Rows for the connections that a datapath tracks.
+/// A record with its times.
+package struct StoredRecord: Sendable {
+    package var key: EntryKey
+    package var value: EntryRecord
+    package var stamp: RowStamp
+    /// The connection's last packet, as far as this host knows.
+    package var used: UInt64
+
+    init(_ row: LearnedRows<EntryKey>.Row) { (key, value, stamp, used) = (row.key, row.value, row.stamp, row.used) }
+
+    package var rows: [PathRow] { value.path.rows(after: key.tuple) }
+}
+
+/// Where new connections of a host's datapath must wait, be counted or be refused.
+package struct TrackingGates: Sendable, Equatable {
+    /// The tunnel keys of ports whose zones are closed.
+    package var restoring: Set<UInt32> = []
+    /// Tenants near a quota.
+    package var counted: Set<Tag> = []
+    /// Tenants that have used their share of a full table.
+    package var refused: Set<Tag> = []
+    /// Whether the rest of the table is the host's own.
+    package var refusesAll = false
+
+    package init() {}
+}
+
+/// The connections that datapaths track.
 extension StateTable {
-    /// The result of copying a datapath's entry to rows.
-    package enum Adoption: Equatable {
-        /// With the tags of new rows.
-        case done([Tag])
-        /// A quota or the table is full.
-        case refused
-        /// The connection was ended by packets that the entry didn't see.
-        case ended
+    /// Sets what is called when another host queries a connection. It writes the record if this host has the owner's entry.
+    package func onEntryQuery(_ answer: (@Sendable (EntryQuery) -> Void)?) { entryQueries.set(answer) }
+
+    /// Sets what is called when a ``RecordRequests`` exchange has news for the owner of this host's zones.
+    package func onRecordRequests(_ wake: (@Sendable () -> Void)?) { recordRequestNews.set(wake) }
+
+    package func setLocalHost(_ host: Tag) { entryCounts.setLocalHost(host) }
+
+    // MARK: - Gates
+
+    /// The caller must have the flows that depend on a change decided again.
+    package func changeGates(_ change: (inout TrackingGates) -> Void) {
+        gates.withLock { gates in
+            change(&gates)
+            hasGates.store(gates != TrackingGates(), ordering: .releasing)
+        }
     }
 
-    /// By how much a datapath's time of a packet may be early, nanoseconds.
-    package static let imprecision: UInt64 = 1_000_000_000
-
-    /// Sets what is called when another host asks for a connection without a row. It returns whether it made one.
-    package func onMissingConnection(_ fetch: (@Sendable (ConnectionTuple, _ zone: Tag) -> Bool)?) {
-        connections.fetcher.set(fetch)
-        translations.fetcher.set(fetch)
+    package func isRestoring(_ port: UInt32) -> Bool {
+        hasGates.load(ordering: .acquiring) && gates.withLock { $0.restoring.contains(port) }
     }
+
+    package func isCounted(_ tenant: Tag) -> Bool {
+        hasGates.load(ordering: .acquiring) && gates.withLock { $0.counted.contains(tenant) }
+    }
+
+    package func hasRoomForEntries(of tenant: Tag) -> Bool {
+        !hasGates.load(ordering: .acquiring) || gates.withLock { !$0.refusesAll && !$0.refused.contains(tenant) }
+    }
+
+    // MARK: - Records
+
+    package func record(_ key: EntryKey) -> StoredRecord? { entries.row(key).map(StoredRecord.init) }
+
+    package func record(of tuple: ConnectionTuple, sentBy port: Tag) -> (key: EntryKey, value: EntryRecord)? {
+        liveRecord(of: tuple, sentBy: port).map { ($0.key, $0.value) }
+    }
+
+    package func liveRecord(of tuple: ConnectionTuple, sentBy port: Tag) -> StoredRecord? {
+        if let own = record(EntryKey(owner: port, tuple)), !own.value.phase.hasEnded { return own }
+        return entries.entry(secondaryKey: Tag.entry(tuple, sentBy: port).bits).map(StoredRecord.init)
+    }
+
+    /// - Parameter tuple: before the NAT of the port's entry.
+    package func liveRecord(of tuple: ConnectionTuple, receivedBy port: Tag) -> StoredRecord? {
+        let row =
+            entries.entry(secondaryKey: EntryKey.secondaryKey(ofReplies: tuple, to: port))
+            ?? entries.entry(secondaryKey: Tag.entry(tuple.reversed, sentBy: port).bits)
+        return row.map(StoredRecord.init)
+    }
+
+    package func records(where isMeant: (EntryKey, EntryRecord) -> Bool) -> [StoredRecord] {
+        var records: [StoredRecord] = []
+        entries.visit { row in
+            if isMeant(row.key, row.value) { records.append(StoredRecord(row)) }
+            return true
+        }
+        return records
+    }
+
+    /// Writes a record. An unchanged one is replicated only eight times in its lifetime. Returns the tags of a changed one.
+    ///
+    /// - Parameter after: the stamp of another connection's record that this one must outdate.
+    package func publish(
+        _ key: EntryKey, _ record: EntryRecord, used: UInt64, after: RowStamp? = nil, newEntries: inout NewLogEntries
+    ) -> [Tag] {
+        entries.learn(key, record, after: after, now: used, &newEntries) == .news ? key.tags(record) : []
+    }
+
+    /// Appends the record that another host queries. Returns whether it is a reservation that the host waits for. Any other
+    /// record may be outdated, so the host also waits until all others have replied.
+    func answer(_ query: EntryQuery, now: UInt64, into out: inout ByteWriter) -> Bool {
+        entryQueries.closure?(query)
+        guard let record = liveRecord(of: query.tuple, sentBy: query.sender),
+            !query.handsOver || record.value.label.isReservation
+        else { return false }
+        entries.write(record.key, now: now, into: &out)
+        return query.handsOver
+    }
+
+    // MARK: - Rows
 
     /// `nil` if the row doesn't exist, or has expired.
     package func life(of row: PathRow, now: UInt64) -> ConnectionLife? {
@@ -32,63 +124,40 @@ extension StateTable {
         return translations.match(key, now: now).flatMap { $0.reply == use.reply ? $0.life : nil }
     }
 
-    /// Whether new connections of a port must be counted one by one, because a limit is near.
-    package func isCrowded(_ owner: ConnectionOwner) -> Bool {
-        connections.state.withLock {
-            $0.table.count > StateLimits.connections / 4 * 3 || $0.table.records.isCrowded(owner)
-        }
-            || translations.state.withLock {
-                $0.table.count > StateLimits.translations / 4 * 3 || $0.table.records.isCrowded(owner)
-            }
-    }
-
-    /// Makes or updates the rows of a connection, as the packets that led to its phase would have.
-    ///
-    /// - Parameters:
-    ///   - used: time of its last packet.
-    ///   - isNew: whether rows that have ended belong to an earlier connection on the same ports.
+    /// Makes the rows of a connection that leaves the datapath, as the packets that led to its phase would have. Returns their
+    /// tags; `nil` if there is no room.
     package func adopt(
-        _ rows: [PathRow], phase: TrackingPhase, used: UInt64, isNew: Bool, owner: ConnectionOwner,
-        newEntries: inout NewLogEntries
-    ) -> Adoption {
+        _ rows: [PathRow], phase: TrackingPhase, owner: ConnectionOwner, now: UInt64, newEntries: inout NewLogEntries
+    ) -> [Tag]? {
         var news: [Tag] = []
         // All rows begin before any is established, so that a refusal leaves only rows that expire soon.
-        for (index, row) in rows.enumerated() {
-            if let life = life(of: row, now: used) {
-                guard life.phase == .closing || life.phase == .closed, phase != .closing, !phase.hasEnded else {
-                    continue
-                }
-                // Only the first row is surely its own: a router's chains see two connections alike until one gets another port.
-                if !isNew, index == 0 {
-                    if !life.isFinished { continue }
-                    if used <= life.used &+ Self.imprecision { return .ended }
-                }
-            }
+        for row in rows {
             let first = row.packet(flags: row.tuple.ipProtocol == IPProtocol.tcp ? TCPFlags.syn : 0, isReply: false)
-            if learn(first, owner: owner, now: used, newEntries: &newEntries) == .refused { return .refused }
+            if learn(first, owner: owner, now: now, newEntries: &newEntries) == .refused { return nil }
             news += first.tags
         }
         for row in rows {
-            for case let (flags?, isReply) in [(phase.flags.reply, true), (phase.flags.request, false)] {
-                _ = learn(row.packet(flags: flags, isReply: isReply), owner: owner, now: used, newEntries: &newEntries)
+            for case let (flags?, isReply) in [(phase.packets.reply, true), (phase.packets.request, false)] {
+                _ = learn(row.packet(flags: flags, isReply: isReply), owner: owner, now: now, newEntries: &newEntries)
             }
         }
-        return .done(news)
+        return news
     }
-}
 
-extension TrackingPhase {
-    /// Packets that lead from the first one to this phase. Datapaths don't tell which side ended first, and lifetimes don't depend on it.
-    fileprivate var flags: (request: UInt16?, reply: UInt16?) {
-        switch self {
-        case .synSent: (nil, nil)
-        case .synReceived: (nil, TCPFlags.ack)
-        case .open: (TCPFlags.ack, TCPFlags.ack)
-        case .closing: (TCPFlags.ack | TCPFlags.fin, TCPFlags.ack)
-        case .closed: (TCPFlags.ack | TCPFlags.fin, TCPFlags.ack | TCPFlags.fin)
-        case .reset: (TCPFlags.rst, nil)
-        case .unanswered: (0, nil)
-        case .answered: (0, 0)
+    /// Notes a packet that says nothing about the connection's phase.
+    package func keepAlive(_ rows: [PathRow], used: UInt64, newEntries: inout NewLogEntries) {
+        for row in rows { _ = learn(row.packet(flags: 0, isReply: false), now: used, newEntries: &newEntries) }
+    }
+
+    package func translationRow(ofReply tuple: ConnectionTuple, zone: Tag, now: UInt64) -> TranslationTable.Record? {
+        translations.match(ConnectionKey(tuple: tuple, zone: zone), now: now).flatMap { $0.reply == tuple ? $0 : nil }
+    }
+
+    /// The translations that keep their source address, and so compete with entries for source ports.
+    package func sourcePreservingTranslations() -> [TranslationTable.Record] {
+        translations.list(limit: .max) {
+            $0.original.source == $0.reply.destination && !$0.life.isFinished
+                && ($0.original.ipProtocol == IPProtocol.tcp || $0.original.ipProtocol == IPProtocol.udp)
         }
     }
 }

@@ -5,27 +5,55 @@ import Wire
 
 /// Settings of tenants, and reports for tools and metrics.
 extension StateTable {
-    /// Sets the limits of tenants, and the lifetimes of connections by zone.
+    /// Sets the limits of tenants, and the lifetimes of connections by zone and by tenant.
     package func set(
         connections bounds: [Tag: ConnectionBounds], translations: [Tag: ConnectionBounds],
         lifetimes: [Tag: ConnectionLifetimes]
     ) {
-        connections.set(StateLimits.connectionBounds, byTenant: bounds, lifetimes)
-        self.translations.set(StateLimits.translationBounds, byTenant: translations, lifetimes)
+        connections.set(bounds, lifetimes)
+        self.translations.set(translations, lifetimes)
     }
 
     /// Connections that match, at most `limit`, in no order.
     package func connections(
         limit: Int, where isMeant: @Sendable (ConnectionTable.Record) -> Bool
     ) -> [ConnectionTable.Record] {
-        connections.list(limit: limit, where: isMeant)
+        let rows = connections.list(limit: limit, where: isMeant)
+        return rows
+            + listRecords(limit: limit - rows.count, where: isMeant) { row, life in
+                guard case .connection(let tuple, let zone) = row else { return nil }
+                return ConnectionTable.Record(listing: tuple, zone: zone, life: life)
+            }
     }
 
     /// Translated connections that match, at most `limit`, in no order.
     package func translations(
         limit: Int, where isMeant: @Sendable (TranslationTable.Record) -> Bool
     ) -> [TranslationTable.Record] {
-        translations.list(limit: limit, where: isMeant)
+        let rows = translations.list(limit: limit, where: isMeant)
+        return rows
+            + listRecords(limit: limit - rows.count, where: isMeant) { row, life in
+                guard case .translation(let use) = row else { return nil }
+                return TranslationTable.Record(listing: use, life: life)
+            }
+    }
+
+    /// The connections that datapaths track, as if each device on their paths had a row.
+    private func listRecords<Row>(
+        limit: Int, where isMeant: (Row) -> Bool, _ make: (PathRow, ConnectionLife) -> Row?
+    ) -> [Row] {
+        let origin = stamps.withLock { $0 }.milliseconds(now: 0)
+        var rows: [Row] = []
+        entries.visit { record in
+            guard !record.value.label.isReservation else { return true }
+            // The stamp dates the record's last change of phase.
+            let created = (record.stamp.milliseconds - min(origin, record.stamp.milliseconds)) &* 1_000_000
+            let life = ConnectionLife(
+                record.key.tuple, phase: record.value.phase, used: record.used, created: min(created, record.used))
+            rows += record.value.path.rows(after: record.key.tuple).compactMap { make($0, life) }.filter(isMeant)
+            return rows.count < limit
+        }
+        return Array(rows.prefix(limit))
     }
 
     /// Numbers of connections and of refused ones by tenant. Translated connections are counted apart.
@@ -35,7 +63,12 @@ extension StateTable {
             translations: (counts: [Tag: Int], refused: [Tag: UInt64])
         )
     {
-        (connections.withRecords { $0.countsByTenant }, translations.withRecords { $0.countsByTenant })
+        var (plain, translated) = (
+            connections.withRecords { $0.countsByTenant }, translations.withRecords { $0.countsByTenant }
+        )
+        plain.counts.merge(entryCounts.byTenant(isTranslation: false), uniquingKeysWith: +)
+        translated.counts.merge(entryCounts.byTenant(isTranslation: true), uniquingKeysWith: +)
+        return (plain, translated)
     }
 
     /// Learned stations of a bridge, in no order.
@@ -49,12 +82,14 @@ extension StateTable {
 
     /// Known connections, and those refused because a limit was reached.
     package var connectionCount: (count: Int, refused: UInt64) {
-        connections.state.withLock { ($0.table.count, $0.table.records.refused) }
+        let entries = entryCounts.totals.connections
+        return connections.state.withLock { ($0.table.count + entries, $0.table.records.refused) }
     }
 
     /// Known translated connections, and those refused because a limit was reached.
     package var translationCount: (count: Int, refused: UInt64) {
-        translations.state.withLock { ($0.table.count, $0.table.records.refused) }
+        let entries = entryCounts.totals.translations
+        return translations.state.withLock { ($0.table.count + entries, $0.table.records.refused) }
     }
 
     /// Leased addresses, in no order. `ends` is on the monotonic clock, nanoseconds.

@@ -63,10 +63,15 @@ extension StateTable {
         var count = 0
         while !reader.isAtEnd, count < 16 {
             let (kind, form) = try reader.head()
+            count += 1
+            if kind == .entry {
+                let query = try EntryQuery(reading: &reader, form)
+                if !answer(query, now: now, into: &out) { unknown.insert(MissedState.entry(query).tag) }
+                continue
+            }
             var start = reader
             let before = out.bytes.count
             try table(kind).find(&reader, form, now: now, into: &out)
-            count += 1
             guard kind == .connection || kind == .translation else { continue }
             let key = try ConnectionKey(reading: &start, form)
             if out.bytes.count > before {

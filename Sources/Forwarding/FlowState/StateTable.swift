@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import FlowTables
 import Gossip
+import Linux
 import Synchronization
 import Wire
 
@@ -23,11 +24,19 @@ package final class StateTable: FlowStateView {
     let healths: LearnedRows<HealthKey>
     let groups: LearnedRows<GroupKey>
     let routes: LearnedRows<RouteKey>
+    let entries: LearnedRows<EntryKey>
+    let entryCounts = EntryCounts()
+    let entryQueries = Hook<@Sendable (EntryQuery) -> Void>()
+    let recordRequestNews = Hook<@Sendable () -> Void>()
+    let gates = Mutex(TrackingGates())
+    /// Whether any gate is closed, for a quick check.
+    let hasGates = Atomic(false)
+    package let shortages = Shortages()
     let routeNews = RouteNews()
     let ended = EndedRows()
     let replicationLog = ReplicationLog()
     let bounds = LearnedBounds(StationKey.limits)
-    private let stamps = Mutex(RowStamps())
+    let stamps = Mutex(RowStamps())
     let journal = Mutex<JournalInbox?>(nil)
     /// Neighbors that didn't answer, with the time until which they aren't probed again. This isn't replicated: each host
     /// probes for itself.
@@ -48,13 +57,23 @@ package final class StateTable: FlowStateView {
     ) {
         connections = ConnectionRows(replicationLog, ended, seed: seed)
         translations = TranslationRows(replicationLog, ended, seed: seed, onPortsWanted: onPortsWanted)
-        stations = LearnedRows(replicationLog, bounds)
-        neighbors = LearnedRows(replicationLog, bounds)
-        affinities = LearnedRows(replicationLog, ended: ended)
-        leases = LearnedRows(replicationLog)
-        healths = LearnedRows(replicationLog)
-        groups = LearnedRows(replicationLog)
-        routes = LearnedRows(replicationLog) { [routeNews] in routeNews.add($0) }
+        stations = LearnedRows(replicationLog, shortages, bounds)
+        neighbors = LearnedRows(replicationLog, shortages, bounds)
+        affinities = LearnedRows(replicationLog, shortages, ended: ended)
+        leases = LearnedRows(replicationLog, shortages)
+        healths = LearnedRows(replicationLog, shortages)
+        groups = LearnedRows(replicationLog, shortages)
+        routes = LearnedRows(replicationLog, shortages) { [routeNews] key, _, _ in routeNews.add(key) }
+        entries = LearnedRows(replicationLog, shortages, ended: ended) { [entryCounts] key, old, new in
+            if let old, let new,
+                (old.isOwnedByEntry, old.host, old.charged) == (new.isOwnedByEntry, new.host, new.charged),
+                old.path == new.path
+            {
+                return
+            }
+            entryCounts.change(key, old, by: -1)
+            entryCounts.change(key, new, by: 1)
+        }
     }
 
     /// The list of tables. Stamps, expiry, replication, comparison and the journal reach every table through it.
@@ -69,6 +88,7 @@ package final class StateTable: FlowStateView {
         case .health: healths
         case .group: groups
         case .route: routes
+        case .entry: entries
         }
     }
 
@@ -137,7 +157,7 @@ package final class StateTable: FlowStateView {
     package func connections(to address: IPAddress, port: UInt16, ipProtocol: UInt8, zone: Tag) -> Int {
         translations.state.withLock {
             $0.table.connections(to: address, port: port, ipProtocol: ipProtocol, zone: zone)
-        }
+        } + entryCounts.redirected(to: RedirectedCounts.key(address, port, ipProtocol, zone))
     }
 
     package func hasDirect(to address: IPAddress, zone: Tag) -> Bool {

@@ -20,7 +20,7 @@ struct StationKey: LearnedKey {
         out.number(bridge.bits)
         out.number(value.bits)
     }
-    static func value(reading reader: inout ByteReader) throws(MalformedBytes) -> Tag { try reader.tag() }
+    func value(reading reader: inout ByteReader) throws(MalformedBytes) -> Tag { try reader.tag() }
     func learned(_ value: Tag) -> Learned? { .mac(mac, vlan: vlan, bridge: bridge, port: value) }
 }
 

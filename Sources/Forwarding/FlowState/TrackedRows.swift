@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+// SPDX-License-Identifier: Apache-2.0
 import FlowTables
 import Linux
 import Wire
@@ -35,15 +36,15 @@ struct ConnectionRow {
     var age: UInt64
 }
 
-/// See ``StateTable/onMissingConnection(_:)``.
-typealias RowFetcher = Hook<@Sendable (ConnectionTuple, Tag) -> Bool>
-
 /// A table whose rows are tracked connections, translated or not.
 protocol TrackedRows: RowTable {
     associatedtype Record: ConnectionRecord
     static var kind: RowKind { get }
     var ended: EndedRows { get }
-    var fetcher: RowFetcher { get }
+    /// The number of rows that count against the table's limit.
+    var occupancy: Int { get }
+    /// Returns the tags of flows to decide again.
+    func evict(_ candidate: EvictionCandidate, now: UInt64) -> [Tag]
     /// Calls `body` while the table is locked.
     func withRecords<Result: Sendable>(_ body: @Sendable (inout ConnectionRecords<Record>) -> Result) -> Result
     /// The connection that a packet with this key belongs to.
@@ -61,9 +62,9 @@ extension TrackedRows {
     func set(_ stamps: RowStamps) { withRecords { $0.stamps = stamps } }
 
     /// Sets the limits of tenants, and the lifetimes of connections by zone.
-    func set(_ standard: ConnectionBounds, byTenant: [Tag: ConnectionBounds], _ lifetimes: [Tag: ConnectionLifetimes]) {
+    func set(_ bounds: [Tag: ConnectionBounds], _ lifetimes: [Tag: ConnectionLifetimes]) {
         withRecords { records in
-            records.setBounds(standard, byTenant: byTenant)
+            records.bounds = bounds.filter { $0.value != .none }
             records.lifetimesByZone = lifetimes
         }
     }
@@ -137,7 +138,6 @@ extension TrackedRows {
         _ reader: inout ByteReader, _ form: UInt8, now: UInt64, into out: inout ByteWriter
     ) throws(MalformedBytes) {
         let key = try ConnectionKey(reading: &reader, form)
-        if match(key, now: now)?.life.isFinished != false { _ = fetcher.closure?(key.tuple, key.zone) }
         write(match(key, now: now), now, into: &out)
     }
 
@@ -167,6 +167,26 @@ extension TrackedRows {
             guard let next, out.bytes.count < limit else { return next }
             place = next
         }
+    }
+
+    /// Logs the connections that have no reply yet, so that they can be pushed. Returns a batch for each datagram.
+    func logUnanswered(in log: ReplicationLog) -> [NewLogEntries] {
+        var (batches, next, left): ([NewLogEntries], Int32?, Int) = ([], 0, StateLimits.unansweredRows)
+        while let place = next {
+            let added: [NewLogEntries]
+            (added, next, left) = withRecords { [left] records in
+                var (added, count): ([NewLogEntries], Int) = ([], 0)
+                let next = records.announceUnanswered(from: place, looking: 8192) { place in
+                    guard count < left else { return nil }
+                    if count.isMultiple(of: Int(NewLogEntries.longest)) { added.append(NewLogEntries()) }
+                    count += 1
+                    return log.append(RowHandle(Self.kind, place), false, &added[added.count - 1])
+                }
+                return (added, next, left - count)
+            }
+            batches += added
+        }
+        return batches
     }
 
     /// Writes up to `limit` connections that still wait for their first reply.

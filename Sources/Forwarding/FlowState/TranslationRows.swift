@@ -8,16 +8,11 @@ import Wire
 /// fragments under way.
 final class TranslationRows: TrackedRows {
     typealias Record = TranslationTable.Record
-    struct FragmentKey: Hashable {
-        var name: FragmentName
-        var zone: Tag
-    }
     struct State: ~Copyable {
         var table: TranslationTable
         let seed: UInt64
         var now: UInt64 = 0
-        /// Addresses and ports from first fragments, for the later ones. Kept for ``StateLimits/fragmentNanoseconds``.
-        var fragments: [FragmentKey: (tuple: ConnectionTuple, expires: UInt64)] = [:]
+        var fragments = FirstFragments()
         /// Connections that this host balanced, by pool.
         var turns: [Tag: UInt64] = [:]
 
@@ -26,7 +21,6 @@ final class TranslationRows: TrackedRows {
     }
     let state: Mutex<State>
     let ended: EndedRows
-    let fetcher = RowFetcher()
     private let replicationLog: ReplicationLog
     private let onPortsWanted: @Sendable () -> Void
 
@@ -36,7 +30,10 @@ final class TranslationRows: TrackedRows {
     ) {
         self.replicationLog = replicationLog
         self.ended = ended
-        state = Mutex(State(table: TranslationTable(seed: seed, limit: StateLimits.translations), seed: seed))
+        state = Mutex(
+            State(
+                table: TranslationTable(
+                    seed: seed, limit: StateLimits.translations, standard: StateLimits.translationBounds), seed: seed))
         self.onPortsWanted = onPortsWanted
     }
 
@@ -72,31 +69,34 @@ final class TranslationRows: TrackedRows {
     func learn(_ name: FragmentName, zone: Tag, _ tuple: ConnectionTuple, now: UInt64) -> LearnOutcome {
         state.withLock { state in
             state.now = max(state.now, now)
-            let key = FragmentKey(name: name, zone: zone)
-            let isNew = state.fragments[key] == nil
-            if isNew, state.fragments.count >= StateLimits.fragments { return .refused }
-            state.fragments[key] = (tuple, now &+ StateLimits.fragmentNanoseconds)
-            return isNew ? .news : .known
+            return state.fragments.add(name, zone: zone, tuple, now: now) ? .news : .known
         }
     }
 
     func fragment(_ name: FragmentName, zone: Tag) -> ConnectionTuple? {
-        state.withLock { state in
-            let found = state.fragments[FragmentKey(name: name, zone: zone)]
-            return found.flatMap { state.now < $0.expires ? $0.tuple : nil }
-        }
+        state.withLock { $0.fragments.tuple(of: name, zone: zone) }
     }
 
     /// Removes expired connections and fragments. Returns the tags of the connections.
     func expire(now: UInt64, step: Int) -> [Tag]? {
         state.withLock { state in
             state.now = max(state.now, now)
-            for (key, entry) in step == 0 ? state.fragments : [:] where entry.expires <= now {
-                state.fragments[key] = nil
-            }
+            if step == 0 { state.fragments.expire(now: now) }
             if step == 0 { state.table.records.trim() }
             guard step * StateLimits.expiryStep < state.table.records.placeCount else { return nil }
             return state.table.expire(now: now, looking: StateLimits.expiryStep)
+        }
+    }
+
+    var occupancy: Int { state.withLock { $0.table.count + $0.table.reserved } }
+
+    func evict(_ candidate: EvictionCandidate, now: UInt64) -> [Tag] {
+        state.withLock { state in
+            var gone: [Tag] = []
+            if state.table.records.hasRow(at: candidate.place, stamp: candidate.stamp) {
+                state.table.remove(candidate.place, now, &gone)
+            }
+            return gone
         }
     }
 

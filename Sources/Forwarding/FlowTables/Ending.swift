@@ -34,7 +34,7 @@ package struct EndingSet: Sendable {
     }
 
     /// Whether a connection between two addresses ends.
-    private func ends(_ one: IPAddress, _ other: IPAddress, in zone: Tag) -> Bool {
+    package func ends(_ one: IPAddress, _ other: IPAddress, in zone: Tag) -> Bool {
         zones.contains(zone) && [nil, one, other].contains { all.contains(Ending(zone: zone, address: $0)) }
     }
 }

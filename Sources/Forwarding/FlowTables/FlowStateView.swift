@@ -45,6 +45,17 @@ package protocol FlowStateView: AnyObject, Sendable {
     /// Whether a host's node is known to be stopped. The host may forward old flows, but takes no new ones. Verdicts that
     /// depend on it have ``Tag/path(host:)``.
     func isStopped(_ host: Tag) -> Bool
+    /// The live record of a connection in which a port sends packets with this tuple. See ``Tag/entry(_:sentBy:)``.
+    func record(of tuple: ConnectionTuple, sentBy port: Tag) -> (key: EntryKey, value: EntryRecord)?
+    /// Whether the zone of the port with this tunnel key is closed until it is restored. Verdicts that depend on it have the
+    /// port's tag.
+    func isRestoring(_ port: UInt32) -> Bool
+    /// Whether the node must count each new connection of a tenant, because a quota is near.
+    func isCounted(_ tenant: Tag) -> Bool
+    /// Whether the datapath's table takes new connections of a tenant.
+    func hasRoomForEntries(of tenant: Tag) -> Bool
+    /// The limit that keeps this host from storing new state.
+    func shortage(for learned: Learned, owner: ConnectionOwner) -> Shortage?
 }
 
 /// Defaults for a view that knows nothing.
@@ -69,6 +80,11 @@ extension FlowStateView {
     package func isMember(_ member: GroupMember) -> Bool { false }
     package func canReach(_ host: Tag) -> Bool { true }
     package func isStopped(_ host: Tag) -> Bool { false }
+    package func record(of tuple: ConnectionTuple, sentBy port: Tag) -> (key: EntryKey, value: EntryRecord)? { nil }
+    package func isRestoring(_ port: UInt32) -> Bool { false }
+    package func isCounted(_ tenant: Tag) -> Bool { false }
+    package func hasRoomForEntries(of tenant: Tag) -> Bool { true }
+    package func shortage(for learned: Learned, owner: ConnectionOwner) -> Shortage? { nil }
     package func fragment(_ name: FragmentName, zone: Tag) -> ConnectionTuple? { nil }
 }
 

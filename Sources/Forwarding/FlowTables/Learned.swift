@@ -30,6 +30,12 @@ package enum Learned: Sendable, Hashable {
         }
     }
 
+    /// Whether a packet is dropped if this can't be stored. Without its connection the replies would be dropped, and an
+    /// unrecorded lease could be given out twice.
+    package var isNeededToForward: Bool {
+        if case .lease = self { true } else { isOfConnection }
+    }
+
     /// The tags of verdicts that this may change.
     package var tags: [Tag] {
         switch self {
@@ -64,6 +70,8 @@ package enum MissedState: Sendable, Hashable {
     case translation(ConnectionTuple, zone: Tag)
     /// The first fragment of a packet, which later fragments depend on.
     case fragment(FragmentName, zone: Tag)
+    /// The record of a connection that a datapath tracks.
+    case entry(EntryQuery)
 
     /// The tag of verdicts that change once the state is known.
     package var tag: Tag {
@@ -71,7 +79,34 @@ package enum MissedState: Sendable, Hashable {
         case .connection(let tuple, let zone): .connection(tuple, zone: zone)
         case .translation(let tuple, let zone): .translation(tuple, zone: zone)
         case .fragment(let name, let zone): .fragment(name, zone: zone)
+        case .entry(let query): .entry(query.tuple, sentBy: query.sender)
         }
+    }
+}
+
+/// Asks the owner of a connection for its record, which a young connection doesn't have yet.
+package struct EntryQuery: Sendable, Hashable {
+    /// A zone that may have the owner's entry.
+    package struct Hint: Sendable, Hashable {
+        /// The tunnel key of the zone's port.
+        package var port: UInt32
+        /// Of requests or replies.
+        package var tuple: ConnectionTuple
+
+        package init(port: UInt32, _ tuple: ConnectionTuple) { (self.port, self.tuple) = (port, tuple) }
+    }
+
+    /// Either end's port, by ``Fabric/trackingID(of:)``, and the tuple of the packets that it sends.
+    package var sender: Tag
+    package var tuple: ConnectionTuple
+    /// Whether the owner has to hand the connection to rows, because no entry can carry the packet.
+    package var handsOver: Bool
+    package var hints: [Hint]
+
+    package static let maxHints = 8
+
+    package init(_ tuple: ConnectionTuple, sentBy sender: Tag, handsOver: Bool, hints: [Hint]) {
+        (self.sender, self.tuple, self.handsOver, self.hints) = (sender, tuple, handsOver, hints)
     }
 }
 

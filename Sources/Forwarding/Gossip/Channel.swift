@@ -105,6 +105,8 @@ struct Channel: Sendable {
     /// All datagrams before this number have arrived.
     private var contiguous: UInt64 { missing.ranges.first?.lowerBound ?? expected ?? 0 }
 
+    func hasAcknowledged(through entry: UInt64) -> Bool { cursor > entry && !sent.contains { $0.first <= entry } }
+
     func hears(_ now: UInt64, _ options: ReplicatorOptions) -> Bool {
         heard.map { now < $0 &+ options.silence } ?? false
     }
@@ -249,7 +251,7 @@ struct Channel: Sendable {
                 isToCompare = true
             }
             acknowledgeAt = now
-        case .rows, .wanted, .unknown, .found, .membership, .clock: break
+        case .rows, .wanted, .unknown, .found, .membership, .clock, .publish, .published: break
         }
         compareIfDue(&effects)
         return effects

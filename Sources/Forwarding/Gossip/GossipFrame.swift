@@ -21,6 +21,10 @@ package enum GossipFrame: Sendable, Equatable {
     case membership(MembershipMessage)
     /// Clock of the sender's stamps, milliseconds since 1970.
     case clock(UInt64)
+    /// Asks for records of all connections of the port with this tunnel key; 0: of all ports on the sender's host.
+    case publish(request: UInt64, port: UInt32)
+    /// The requester has acknowledged the rows that answer a ``publish(request:port:)``.
+    case published(request: UInt64)
 
     package var isHeads: Bool { if case .heads = self { true } else { false } }
 
@@ -37,6 +41,8 @@ package enum GossipFrame: Sendable, Equatable {
         case membership = 7
         case clock = 8
         case unknown = 9
+        case publish = 10
+        case published = 11
     }
 
     package func encode(into out: inout ByteWriter) {
@@ -74,6 +80,13 @@ package enum GossipFrame: Sendable, Equatable {
         case .clock(let milliseconds):
             out.number(Kind.clock.rawValue)
             out.count(milliseconds)
+        case .publish(let request, let port):
+            out.number(Kind.publish.rawValue)
+            out.number(request)
+            out.number(port)
+        case .published(let request):
+            out.number(Kind.published.rawValue)
+            out.number(request)
         }
     }
 
@@ -107,6 +120,8 @@ package enum GossipFrame: Sendable, Equatable {
                     .unknown(try reader.list { reader throws(MalformedBytes) in try reader.number(UInt64.self) }))
             case .membership: frames.append(.membership(try MembershipMessage(reading: &reader)))
             case .clock: frames.append(.clock(try reader.longCount()))
+            case .publish: frames.append(.publish(request: try reader.number(), port: try reader.number()))
+            case .published: frames.append(.published(request: try reader.number()))
             }
         }
         return frames

@@ -98,6 +98,11 @@ package struct Replicator: Sendable {
     /// Whether a datagram from a peer arrived within ``ReplicatorOptions/silence``.
     package func hears(_ id: PeerID, now: UInt64) -> Bool { places[id].map { peers[$0].hears(now, options) } ?? false }
 
+    /// Whether a peer has acknowledged all log entries up to this one.
+    package func hasAcknowledged(_ id: PeerID, through entry: UInt64) -> Bool {
+        places[id].map { peers[$0].hasAcknowledged(through: entry) } ?? false
+    }
+
     /// Whether ``flush(now:)`` has entries for a reachable peer.
     package func isPending(now: UInt64) -> Bool {
         hasUnsent && peers.contains { $0.cursor < log.end && $0.hears(now, options) }

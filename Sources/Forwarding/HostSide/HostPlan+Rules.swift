@@ -165,17 +165,20 @@ extension HostPlan {
             var words = egress.map { ["iifname \"\($0.number.interface)\""] } ?? []
             if let number = entry.ipProtocol { words.append("meta l4proto \(number)") }
             if !entry.ports.isEmpty { words.append("th dport \(set(entry.ports))") }
-            switch entry.verdict {
-            case .allowed: words.append("\(Self.setConnectionMark(HostMark.allowed)) accept")
-            case .passes: words.append("accept")
-            case .refused: words.append(Self.refusal)
-            }
-            let rule = words.joined(separator: " ")
-            if entry.networks.isEmpty { append(HostProbe.policyChain, rule) }
-            for family in Transit.families {
-                let networks = entry.networks.filter { $0.family == family }
-                if !networks.isEmpty {
-                    append(HostProbe.policyChain, "\(family.keyword) daddr \(set(networks)) \(rule)")
+            let endings =
+                switch entry.verdict {
+                // An unanswered connection is still `new`. Only its first packet may set the mark, which DNAT may replace.
+                case .allowed: ["ct status confirmed accept", "\(Self.setConnectionMark(HostMark.allowed)) accept"]
+                case .passes: ["accept"]
+                case .refused: [Self.refusal]
+                }
+            for rule in endings.map({ (words + [$0]).joined(separator: " ") }) {
+                if entry.networks.isEmpty { append(HostProbe.policyChain, rule) }
+                for family in Transit.families {
+                    let networks = entry.networks.filter { $0.family == family }
+                    if !networks.isEmpty {
+                        append(HostProbe.policyChain, "\(family.keyword) daddr \(set(networks)) \(rule)")
+                    }
                 }
             }
         }

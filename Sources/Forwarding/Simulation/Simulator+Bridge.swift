@@ -65,6 +65,11 @@ extension Simulator {
         } else if isTracing {
             note("bridge", bridge: port.device, "\(destination) is at port \(fabric.portPaths[Int(out)])")
         }
+        if out < 0, let (mac, client) = assumed?.client, mac == destination,
+            case let record = portRecords[Int(client.value)], !record.isRouter, record.device == port.device
+        {
+            out = client.value
+        }
         guard out >= 0 else {
             if isTracing { note("bridge", bridge: port.device, "\(destination) is unknown: flood") }
             return flood(bridge, port.device, vlan, from: index, packet)

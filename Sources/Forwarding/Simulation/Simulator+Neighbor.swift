@@ -273,6 +273,7 @@ extension Simulator {
         case .at(let mac):
             if isTracing { note("arp", Int(index), "\(address) is \(mac) (learned)") }
             return mac
+        case _ where assumed?.client != nil: return assumed?.client?.mac
         case .unreachable:
             if isTracing { note("arp", Int(index), "\(address) doesn't reply to ARP or neighbor discovery") }
             return nil

@@ -137,14 +137,12 @@ extension Simulator {
     mutating func leaveBehindServices(_ index: Int32, _ port: InPlace<PortRecord>, _ packet: borrowing SimulatedPacket)
     {
         // F. MTU
-        if port.mtu > 0 {
-            let mtu = port.mtu - tagLength
+        if case let limit = port.mtu > 0 ? port.mtu : interfaceMTU(of: port), limit > 0 {
+            let mtu = limit - tagLength
             if length > Int(mtu) {
                 if !isFlooding, answersTooBig(packet) { return tooBig(mtu: Int(mtu), at: index, packet) }
                 guard mayFragment(packet) else { return drop(.tooBig, at: index) }
-                verdict.fragmentSize = mtu
-                verdict.isCacheable = false
-                if isTracing { note("out", Int(index), "\(length) bytes exceed the MTU of \(mtu): sent in fragments") }
+                fragment(to: mtu, at: index)
             } else if !isFlooding {
                 verdict.lengthLimit = verdict.lengthLimit == 0 ? mtu : min(verdict.lengthLimit, mtu)
             }
@@ -161,6 +159,20 @@ extension Simulator {
             emit(.local(PortIndex(index)))
         case .remote: sendRemote(port.host, key: port.tunnelKey, from: index, packet)
         }
+    }
+
+    /// The MTU of a local workload's interface, for a packet that a router brings from outside; otherwise 0. Other workloads have
+    /// the overlay's MTU themselves.
+    @inline(__always)
+    private mutating func interfaceMTU(of port: InPlace<PortRecord>) -> Int32 {
+        guard senderSide == .outside, lastRouterPort >= 0, port.attachment == .local, !isFlooding else { return 0 }
+        return interfaceMTUs[port.tag] ?? 0
+    }
+
+    private mutating func fragment(to mtu: Int32, at port: Int32) {
+        verdict.fragmentSize = verdict.fragmentSize == 0 ? mtu : min(verdict.fragmentSize, mtu)
+        verdict.isCacheable = false
+        if isTracing { note("out", Int(port), "\(length) bytes exceed the MTU of \(mtu): sent in fragments") }
     }
 
     /// Whether an egress chain applies: the packet is IP, and neither a reply nor an error about a known connection.
@@ -192,7 +204,8 @@ extension Simulator {
         }
     }
 
-    /// Sends the packet through the tunnel to a host. A packet that is too big gets an ICMP error, or is fragmented on the way.
+    /// Sends the packet through the tunnel to a host. A packet that is too big gets an ICMP error, or its router fragments it.
+    /// Without a router, the underlay fragments the tunnel packet.
     mutating func sendRemote(
         _ host: Int32, key tunnelKey: UInt32, from port: Int32, _ packet: borrowing SimulatedPacket
     ) {
@@ -205,7 +218,9 @@ extension Simulator {
             if length > Int(mtu), answersTooBig(packet) { return tooBig(mtu: Int(mtu), at: port, packet) }
             verdict.lengthLimit = verdict.lengthLimit == 0 ? mtu : min(verdict.lengthLimit, mtu)
         }
-        if length > Int(mtu) {
+        if length > Int(mtu), mayFragment(packet) {
+            fragment(to: mtu, at: port)
+        } else if length > Int(mtu) {
             verdict.isCacheable = false
             if isTracing { note("out", Int(port), "\(length) bytes exceed the MTU of \(mtu): fragmented in transit") }
         }

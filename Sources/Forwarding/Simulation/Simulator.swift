@@ -69,6 +69,8 @@ package struct Simulator: ~Copyable {
     package var isSenderBusy = false
     /// The target of an entry that an earlier packet committed while this one waited for the node.
     package var committedTarget: UInt32?
+    /// Source ports that a zone has refused for the connection that is being decided.
+    package var takenPorts: [UInt16] = []
     /// Lower while the sender's tenant has used up its share.
     package var maxRuleSteps = SimulationLimits.ruleSteps
     /// The steps that the last simulation took.
@@ -82,6 +84,8 @@ package struct Simulator: ~Copyable {
     let routerRecords: RecordTable<RouterRecord>
     let state: any FlowStateView
     let scope: TrackingScope
+    /// The MTUs of the interfaces that this host's ports are bound to.
+    let interfaceMTUs: [Tag: Int32]
 
     // State of the current packet. `key` is its header with all changes so far.
     var original = FlowKey()
@@ -148,11 +152,16 @@ package struct Simulator: ~Copyable {
     var isFlooding = false
     /// See `Simulator+Tracking.swift`.
     var assumed: Assumption?
+    /// See `Simulator+BorrowedRows.swift`.
+    var borrowed: [PathRow] = []
     /// See `Simulator+Published.swift`.
     var published: PublishedClient?
 
-    package init(fabric: Fabric, state: any FlowStateView, scope: TrackingScope = TrackingScope()) {
-        self.scope = scope
+    package init(
+        fabric: Fabric, state: any FlowStateView, scope: TrackingScope = TrackingScope(),
+        interfaceMTUs: [Tag: Int32] = [:]
+    ) {
+        (self.scope, self.interfaceMTUs) = (scope, interfaceMTUs)
         self.fabric = fabric
         (portRecords, bridgeRecords, routerRecords) = (fabric.portRecords, fabric.bridgeRecords, fabric.routerRecords)
         self.state = state
@@ -178,9 +187,7 @@ package struct Simulator: ~Copyable {
     /// Simulates a packet that came in at an exterior port of this host.
     package mutating func simulate(_ packet: borrowing SimulatedPacket, at port: PortIndex) {
         if let pass = packet.key.trackingPass, pass.kind != .sent { return simulateLookedUp(packet, pass) }
-        if !scope.zones.isEmpty, let zone = scope.zones[portRecords[Int(port.value)].tag] {
-            return simulateTracked(packet, at: port, zone: zone)
-        }
+        if scope.isAllowed { return simulateWithZones(packet, at: port) }
         walk(packet, at: port)
         if packet.key.recirculationID != 0 { includePass(at: port) }
     }
@@ -202,11 +209,14 @@ package struct Simulator: ~Copyable {
     /// - Parameters:
     ///   - isRouted: see ``GeneratedPacket/isRouted``.
     ///   - answers: see ``GeneratedPacket/answers``.
+    ///   - rows: see ``GeneratedPacket/borrowed``.
     ///   - isFromBridge: see ``GeneratedPacket/isFromBridge``.
     package mutating func simulateGenerated(
         _ packet: borrowing SimulatedPacket, leaving port: PortIndex, isRouted: Bool = false,
-        answers: [ConnectionUse] = [], isFromBridge: Bool = false
+        answers: [ConnectionUse] = [], borrowing rows: [PathRow] = [], isFromBridge: Bool = false
     ) {
+        borrowed = rows
+        defer { returnBorrowedRows() }
         begin(packet)
         senderSide = .unknown
         answered = answers
@@ -231,8 +241,13 @@ package struct Simulator: ~Copyable {
         verdict.drop = reason
     }
 
-    /// Lets the last verdict apply to its own packet only.
-    package mutating func forbidFlow() { verdict.isCacheable = false }
+    /// The same for a limit that is known.
+    package mutating func refuse(for shortage: Shortage, of owner: ConnectionOwner?) {
+        refuse()
+        (verdict.shortage, verdict.refusedOwner) = (shortage, owner)
+    }
+
+    package mutating func noteMissing(_ state: MissedState) { verdict.missed.insert(state, at: 0) }
 
     mutating func begin(_ packet: borrowing SimulatedPacket) {
         verdict.reset(to: packet.key)
@@ -312,6 +327,7 @@ package struct Simulator: ~Copyable {
         if verdict.connections.isEmpty, verdict.translations.isEmpty { return }
         for index in verdict.packets.indices where verdict.packets[index].kind != .request {
             verdict.packets[index].answers = verdict.connections
+            if assumed != nil { verdict.packets[index].borrowed = verdict.translations.map(PathRow.translation) }
         }
         // A dropped packet begins no connection, and keeps none alive.
         let goesOn = verdict.wait == nil && (verdict.drop == nil || verdict.drop == .consumed)

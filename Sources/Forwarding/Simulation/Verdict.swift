@@ -33,6 +33,14 @@ package struct Verdict: Sendable {
     package internal(set) var translations: [TranslationUse] = []
     /// `nil` unless the packet passes the datapath's connection table.
     package internal(set) var tracking: Tracking?
+    /// Why rows decided a packet that was looked up in a zone.
+    package internal(set) var obstacle: TrackingObstacle?
+    /// Whether the rows of a record have decided the packet.
+    package internal(set) var hasBorrowedRows = false
+    /// The limit that a new connection has hit.
+    package internal(set) var shortage: Shortage?
+    /// Whom that connection counts against, if no table has counted the refusal. Meaningless without ``shortage``.
+    package internal(set) var refusedOwner: ConnectionOwner?
     /// Whether a hash chose among equal next hops, because no row named one.
     package internal(set) var lacksNextHop = false
     /// State that this host lacks and another host may have. If nothing else lets the packet through, it may wait for that state.
@@ -72,6 +80,9 @@ package struct Verdict: Sendable {
     package var beginsConnection: Bool {
         connections.contains { $0.isNew && !$0.isBlocked } || translations.contains(where: \.isNew)
     }
+
+    /// Whether the verdict depends on rows of connections, or on their absence.
+    package var readsRows: Bool { !connections.isEmpty || !translations.isEmpty || !missed.isEmpty }
 
     package init() {}
 
@@ -135,6 +146,9 @@ package struct Verdict: Sendable {
         connections.clear()
         translations.clear()
         if case .some = tracking { tracking = nil }
+        obstacle = nil
+        shortage = nil
+        hasBorrowedRows = false
         lacksNextHop = false
         missed.clear()
         edit = nil
@@ -191,6 +205,8 @@ package struct GeneratedPacket: Sendable, Equatable {
     package var isRouted = false
     /// Connections of the packet that this one replies to. This one belongs to them, even if the other packet was dropped.
     package var answers: [ConnectionUse] = []
+    /// The translations of that packet, if an entry does them, so that no table has them.
+    package var borrowed: [PathRow] = []
     /// Whether a bridge itself sends it to a machine. Filters of the machine's port don't apply.
     package var isFromBridge = false
 }

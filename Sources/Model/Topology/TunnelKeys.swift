@@ -17,6 +17,9 @@ package enum TunnelKeys {
     /// The first command format whose nodes all know ``Tracked`` and the entry addresses of published ports.
     package static let trackingFormat: UInt8 = 11
 
+    /// The first command format whose nodes all replicate conntrack entries as records, and restore zones from them.
+    package static let recordsFormat: UInt8 = 15
+
     /// Bits that are added to a port's key for packets that the datapaths track. Keys that a cluster assigned with these bits in an
     /// earlier format keep their meaning.
     package enum Tracked: UInt32, CaseIterable, Sendable {
@@ -24,14 +27,23 @@ package enum TunnelKeys {
         /// A request that came in by a published port of the sending host. Version 0.4.0 sends all tracked packets with this bit.
         case published = 0x40_0000
         case reply = 0x60_0000
+        /// A request of a connection that its client's zone has made unique. It replaces any entry of the server.
+        case translated = 0x50_0000
+        /// A request from an address that isn't its port's own, so that another owner may have the same tuple.
+        case shared = 0x30_0000
+        /// A request of a translated connection that rows own.
+        case reserved = 0x10_0000
 
-        package static let mask: UInt32 = 0x60_0000
+        package static let mask: UInt32 = 0x70_0000
+
+        /// Whether the server's zone decides between this request and other owners' connections. With ``sentOn``, it has
+        /// returned the request to its sender's host, because the source port is in use.
+        package var isArbitrated: Bool { self == .published || self == .shared || self == .reserved }
     }
 
-    /// Added to a server's key to return a published request to its host, because the source port is in use.
-    package static let returned = Tracked.published.rawValue | sentOn
-
-    package static func isReturned(_ key: UInt32) -> Bool { key & (Tracked.mask | sentOn) == returned }
+    package static func isReturned(_ key: UInt32) -> Bool {
+        key & sentOn != 0 && Tracked(rawValue: key & Tracked.mask)?.isArbitrated == true
+    }
 
     /// The last key that a cluster assigns.
     package static func last(inFormat format: UInt8) -> UInt32 {

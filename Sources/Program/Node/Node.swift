@@ -132,6 +132,7 @@ package final class Node: Sendable {
             AddressFollower(
                 replica: replica, rpc: rpc, file: identityFile, hostThread: hostThread,
                 isEnabled: configuration.followsAddress, restart: { context.onRestart.closure?() }),
+            CapacityController(agent: agent, alarms: alarms, hostThread: hostThread),
             CaptureController(captures: agent.captures, runtime: runtime),
             try ChartPodService(responder, runtime: runtime),
             DigestController(name: name, replica: replica, rpc: rpc) {

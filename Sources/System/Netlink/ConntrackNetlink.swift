@@ -75,24 +75,30 @@ package struct ConntrackNetlink {
                 nat.nest(3 | Entry.nested) { $0.attribute(1, port.bigEndian) }
             }
         }
-        if original.ipProtocol == IPProtocol.tcp {
-            request.nest(Entry.Attribute.protocolInfo.rawValue | Entry.nested) { info in
-                info.nest(1 | Entry.nested) { tcp in
-                    tcp.attribute(1, entry.tcpState)
-                    // IP_CT_TCP_FLAG_BE_LIBERAL, in both directions.
-                    for type: UInt16 in [4, 5] { tcp.attribute(type, bytes: [8, 8]) }
-                }
-            }
-        }
+        if original.ipProtocol == IPProtocol.tcp { Self.append(liberalState: entry.tcpState, to: &request) }
         try socket.request(&request, "add a tracked connection")
     }
 
-    package func update(_ tuple: ConnectionTuple, zone: UInt16, addingMark bits: UInt32, seconds: UInt32?) throws {
+    /// - Parameter tcpState: also turns the checks of TCP windows off.
+    package func update(
+        _ tuple: ConnectionTuple, zone: UInt16, addingMark bits: UInt32, seconds: UInt32? = nil, tcpState: UInt8? = nil
+    ) throws {
         var request = Self.request(Entry.new, tuple, zone)
         request.attribute(Entry.Attribute.mark.rawValue, bits.bigEndian)
         request.attribute(Entry.Attribute.markMask.rawValue, bits.bigEndian)
         if let seconds { request.attribute(Entry.Attribute.timeout.rawValue, seconds.bigEndian) }
+        if let tcpState { Self.append(liberalState: tcpState, to: &request) }
         try socket.request(&request, "update a tracked connection")
+    }
+
+    private static func append(liberalState state: UInt8, to request: inout NetlinkMessage) {
+        request.nest(Entry.Attribute.protocolInfo.rawValue | Entry.nested) { info in
+            info.nest(1 | Entry.nested) { tcp in
+                tcp.attribute(1, state)
+                // IP_CT_TCP_FLAG_BE_LIBERAL, in both directions.
+                for type: UInt16 in [4, 5] { tcp.attribute(type, bytes: [8, 8]) }
+            }
+        }
     }
 
     /// Visits the entries with a mark.

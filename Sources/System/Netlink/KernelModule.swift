@@ -10,10 +10,9 @@ package enum KernelModule: String, Sendable {
     /// Filters tunnel packets by their source.
     case flower = "cls_flower"
     case conntrack = "nf_conntrack_netlink"
-    case conntrackTimeouts = "nfnetlink_cttimeout"
 
     /// Without these, the node tracks all connections itself.
-    package static let forTracking: [Self] = [.conntrack, .conntrackTimeouts]
+    package static let forTracking: [Self] = [.conntrack]
 
     /// Asks the kernel, which loads the module if it can. This blocks, and changes nothing on the host. A request that fails
     /// for another reason, such as missing privileges, doesn't make the module count as missing.
@@ -24,7 +23,6 @@ package enum KernelModule: String, Sendable {
         case .flower: (try? NetworkNamespace.make("the tc filter test").inside(Self.refusesFlower)) ?? false
         // nfnetlink reports an unknown subsystem as EINVAL.
         case .conntrack: Self.fails(with: EINVAL) { _ = try ConntrackNetlink().hasZones() }
-        case .conntrackTimeouts: Self.fails(with: EINVAL) { try ConntrackNetlink().removeTimeouts("selvage-none") }
         }
     }
 

@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
+import FoundationEssentials
 import Glibc
+import Linux
 import Wire
 
 /// A TCP socket that listens, or a UDP socket that takes datagrams of anybody (sock_diag(7)).
@@ -40,8 +42,44 @@ package struct Listener: Sendable, Hashable {
             // struct inet_diag_req_v2. The socket's id stays empty.
             message.append((UInt8(family), ipProtocol, UInt16(0), states))
             for _ in 0..<6 { message.append(UInt64(0)) }
-            return try socket.list(message, "list sockets") { Listener($0, ipProtocol: ipProtocol) }
+            do {
+                return try socket.list(message, "list sockets") { Listener($0, ipProtocol: ipProtocol) }
+            } catch let error as SystemError where error.code == ENOENT && ipProtocol == IPProtocol.udp {
+                // The kernel lacks `INET_UDP_DIAG`, as on the Raspberry Pi. Without IPv6 it lacks the second file, too.
+                let path = "/proc/thread-self/net/udp" + (family == AF_INET6 ? "6" : "")
+                return udp(inProcTable: (try? String(contentsOfFile: path, encoding: .utf8)) ?? "")
+            }
         }
+    }
+
+    /// Reads /proc/net/udp or udp6. They don't tell whether an IPv6 socket takes IPv4, which is Linux's default.
+    package static func udp(inProcTable text: String) -> [Listener] {
+        text.split(separator: "\n").dropFirst().compactMap { line in
+            let columns = line.split(separator: " ")
+            guard columns.count > 9, columns[3] == "07", case let local = columns[1].split(separator: ":"),
+                local.count == 2,
+                let port = UInt16(local[1], radix: 16), case let digits = Array(local[0].utf8),
+                digits.count == 8 || digits.count == 32
+            else { return nil }
+            // Each 32-bit word is printed as a number in the host's byte order.
+            let words = stride(from: 0, to: digits.count, by: 8).compactMap {
+                UInt32(String(decoding: digits[$0..<$0 + 8], as: UTF8.self), radix: 16)
+            }
+            guard let address = words.withUnsafeBytes({ IPAddress(bytes: $0, digits.count == 8 ? .ipv4 : .ipv6) })
+            else {
+                return nil
+            }
+            var listener = Listener(ipProtocol: IPProtocol.udp, address: dualStack(address), port: port)
+            (listener.user, listener.inode) = (UInt32(columns[7]) ?? 0, UInt32(columns[9]) ?? 0)
+            return listener
+        }
+    }
+
+    /// The address of a socket that takes both families.
+    private static func dualStack(_ address: IPAddress) -> IPAddress? {
+        guard address.family == .ipv6, address.high == 0 else { return address }
+        if address.low >> 32 == 0xffff { return IPAddress(IPv4Address(bits: UInt32(truncatingIfNeeded: address.low))) }
+        return address.low == 0 ? nil : address
     }
 
     package init?(_ reader: NetlinkReader, ipProtocol: UInt8) {
@@ -55,8 +93,6 @@ package struct Listener: Sendable, Hashable {
         user = bytes.loadUnaligned(fromByteOffset: Offset.user, as: UInt32.self)
         inode = bytes.loadUnaligned(fromByteOffset: Offset.inode, as: UInt32.self)
         address = IPAddress(bytes: .init(rebasing: bytes[Offset.address...].prefix(family.width / 8)), family)
-        guard family == .ipv6, takesIPv4, let own = address, own.high == 0 else { return }
-        if own.low == 0 { address = nil }
-        if own.low >> 32 == 0xffff { address = IPAddress(IPv4Address(bits: UInt32(truncatingIfNeeded: own.low))) }
+        if takesIPv4 { address = address.flatMap(Self.dualStack) }
     }
 }

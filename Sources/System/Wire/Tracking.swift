@@ -11,13 +11,19 @@ public enum TrackingPhase: UInt8, Sendable {
 
     public var hasEnded: Bool { self == .closed || self == .reset }
 
-    /// Idle timeout. Open entries last as long as rows, or another connection could take their translated ports.
+    public var isHalfOpen: Bool { self == .synSent || self == .synReceived }
+
+    /// Whether both ends have sent packets.
+    public var isAnswered: Bool { self != .synSent && self != .unanswered }
+
+    /// The default idle timeout, on both the fast and the slow path.
     public var seconds: UInt32 {
         switch self {
-        case .synSent, .synReceived: 5
-        case .open: 8000
-        case .closing, .unanswered: 30
+        case .synSent, .synReceived: 60
+        case .open: 5 * 86_400
+        case .closing: 3600
         case .closed, .reset: 3
+        case .unanswered: 30
         case .answered: 180
         }
     }
@@ -25,20 +31,30 @@ public enum TrackingPhase: UInt8, Sendable {
 
 /// The data that a connection table entry stores besides its tuples.
 public struct TrackingLabel: Sendable, Hashable {
-    /// Whether the entry's port opened the connection. Only such entries translate, and get rows.
+    /// Whether the entry's port opened the connection. Only such entries translate, and get records.
     public var isClient: Bool
-    /// For a client: the tunnel key of the server's port. For a server: the entry number of the host that published the port, or 0.
+    /// For a client: the tunnel key of the server's port. For a server: the connection's ``TrackingPass/claimant``.
     public var peer: UInt32
     /// ``hash(ofTarget:port:)`` of the translated destination; 0 without DNAT.
     public var target: UInt32 = 0
     /// The Ethernet addresses of the client's packets.
     public var clientMAC = MACAddress.zero
     public var nextHopMAC = MACAddress.zero
-    /// DNS queries never end by themselves, so they expire after ``dnsSeconds`` and get rows only on demand.
+    /// DNS queries never end by themselves, so they expire after ``dnsSeconds`` and get records only on demand.
     public var isDNS = false
 
     public static let peerMask: UInt32 = 0xf_ffff
+    /// The ``peer`` of a reservation. No port has this key.
+    public static let reservationPeer = peerMask
+    /// The claimant of connections that a client's port owns, unless they are published.
+    public static let portClaimant: UInt32 = 1
     public static let dnsSeconds: UInt32 = 5
+
+    /// For a server. A ``peer`` of 0 stands for ``portClaimant``: a commit with it leaves an existing entry's label alone.
+    public var claimant: UInt32 { max(peer, Self.portClaimant) }
+
+    /// Whether rows own the connection. The entry then only keeps other connections from taking its tuples.
+    public var isReservation: Bool { peer == Self.reservationPeer }
 
     public init(isClient: Bool, peer: UInt32) { (self.isClient, self.peer) = (isClient, peer) }
 
@@ -57,24 +73,47 @@ public struct TrackingPass: Sendable, Equatable {
     /// The packet's relation to the zone's port.
     public enum Kind: UInt32, Sendable {
         /// The port sent the packet.
-        case sent = 1
-        /// The packet is a reply for the port. This lookup also reverses NAT.
-        case reply
-        /// The packet is a request for the port, and came in by a published port.
-        case published
+        case sent = 2
+        /// The packet is for the port, and needs an entry. This lookup also reverses NAT.
+        case reply = 4
+        /// A request for the port, whose tuple a connection of another owner may have.
+        case request = 6
+        /// The same for a request that came in by a published port.
+        case published = 7
+        /// The same for a request of a connection that rows own.
+        case reserved = 1
+
+        @inlinable public var isRequest: Bool { self != .sent && self != .reply }
     }
 
     public var kind: Kind
     /// The conntrack zone. Each port has its own.
     public var zone: UInt16
-    /// For ``Kind/published``: the entry number of the host, 14 bits.
+    /// For requests: the entry number of the sender's host, 0x2000 to 0x3fff.
     public var entryHost: UInt16
+    /// For other packets: whether the node has repaired the table after a first lookup. It does so only once.
+    public var isRepeated = false
 
     @inlinable public init(_ kind: Kind, zone: UInt16, entryHost: UInt16 = 0) {
         (self.kind, self.zone, self.entryHost) = (kind, zone, entryHost)
     }
 
-    @inlinable public var id: UInt32 { kind.rawValue << 30 | UInt32(entryHost) << 16 | UInt32(zone) }
+    @inlinable public init?(id: UInt32) {
+        guard let kind = Kind(rawValue: id >> 29) else { return nil }
+        let middle = UInt16(id >> 16 & 0x1fff)
+        self.init(kind, zone: UInt16(id & 0xffff), entryHost: kind.isRequest ? 0x2000 | middle : 0)
+        isRepeated = !kind.isRequest && middle != 0
+    }
+
+    @inlinable public var id: UInt32 {
+        kind.rawValue << 29 | (isRepeated ? 1 : UInt32(entryHost & 0x1fff)) << 16 | UInt32(zone)
+    }
+
+    /// Tells the owners of requests apart in a server's zone. Connections with the same claimant have the same allocator.
+    public var claimant: UInt32 {
+        kind == .published
+            ? UInt32(entryHost) : kind == .reserved ? TrackingLabel.reservationPeer : TrackingLabel.portClaimant
+    }
 }
 
 /// Adds a connection to a zone, or updates the existing entry, and applies the entry's NAT to the packet.
@@ -106,8 +145,6 @@ public enum TrackingStep: Sendable, Equatable {
     /// Updates the entry if there is one, and matches the packet again with ``FlowKey/trackingMatch``.
     case lookUp(TrackingPass)
     case commit(TrackingCommit)
-    /// Updates the entry if there is one.
-    case follow(zone: UInt16)
 }
 
 /// The entry that a lookup found. Its label lacks the fields that no flow matches.
@@ -129,11 +166,7 @@ extension FlowField {
 
 extension FlowKey {
     /// `nil` before any lookup.
-    @inlinable public var trackingPass: TrackingPass? {
-        TrackingPass.Kind(rawValue: recirculationID >> 30).map {
-            TrackingPass($0, zone: UInt16(recirculationID & 0xffff), entryHost: UInt16(recirculationID >> 16 & 0x3fff))
-        }
-    }
+    @inlinable public var trackingPass: TrackingPass? { TrackingPass(id: recirculationID) }
 
     /// `nil` without a lookup, or if the table has no entry that accepts the packet.
     public var trackingMatch: TrackingMatch? {

@@ -7,6 +7,7 @@ struct EventQueue<Event> {
 
     var isEmpty: Bool { heap.isEmpty }
     var count: Int { heap.count }
+    var nextTime: UInt64? { heap.first?.time }
 
     mutating func add(_ event: Event, at time: UInt64) {
         heap.append((time, next, event))

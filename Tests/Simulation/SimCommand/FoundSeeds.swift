@@ -22,7 +22,6 @@ extension SimCommand {
         "entryHostsConfused": 1,
         "neverCompares": 1,
         "neverEndsTransfer": 4,
-        "neverFetches": 1,
         "neverSendsSnapshot": 1,
         "neverSweeps": 1,
         "newsIsIgnored": 1,

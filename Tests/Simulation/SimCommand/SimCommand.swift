@@ -39,8 +39,6 @@ struct SimCommand: AsyncParsableCommand {
     var fault: [String] = []
     @Flag(help: "Put in one bug after the other: each has to show in the life where it was found.") var mutants = false
     @Flag(help: "With --mutants: search for the first life that shows it.") var search = false
-    @Flag(help: "With --tracking: count runs that end in a documented limitation, instead of failing.")
-    var countLimitations = false
 
     private var watched: (client: Int, port: UInt16)? {
         let parts = watch?.split(separator: ":") ?? []
@@ -57,9 +55,7 @@ struct SimCommand: AsyncParsableCommand {
         if tracking {
             let world = TrackingWorld(seed: seed, bug: faults.first.flatMap(TrackingWorld.Bug.init), say: say)
             world.watchedPort = watch.flatMap { UInt16($0) }
-            let violation = world.live()
-            if countLimitations, world.isKnownLimitation { return (nil, ["known limitations": 1]) }
-            return (violation, world.counts)
+            return (world.live(), world.counts)
         }
         if keys {
             let world = KeyWorld(seed: seed, mutation: faults.first.flatMap(KeyExchange.Mutation.init), say: say)

@@ -11,152 +11,247 @@ import Wire
 
 @testable import Agent
 
-/// Rows and limits of the connections that a datapath tracks.
+/// Records, lifetimes and limits of the connections that a datapath tracks.
 @Suite struct CollectorTests {
-    private let tracker = UserspaceTracker()
-    private let state = StateTable()
-    private let collector: ConnectionCollector
-    private let client = PortPath(device: DevicePath(tenant: "t", name: "b"), name: "a")
-    private let start: UInt64 = 10_000_000_000
-    private let second: UInt64 = 1_000_000_000
+    /// One host with a client of each of two tenants, and their servers on another host.
+    private final class Host {
+        let tracker: UserspaceTracker
+        let state = StateTable()
+        let collector: ConnectionCollector
+        private(set) var fabric: Fabric
+        private(set) var scope = TrackingScope()
+        private(set) var now: UInt64 = 10 * second
 
-    init() { collector = ConnectionCollector(tracker, state) { _ in } }
-
-    private func fabric(_ settings: String = "", serverGroup: String = "") throws -> Fabric {
-        let text = """
-            hosts: { h1: { address: 192.0.2.1 }, h2: { address: 192.0.2.2 } }
-            tenants:
-              t:
-                \(settings)
-                securityGroups: { shut: {} }
-                bridges:
-                  b: { subnet: 10.0.0.0/24, ports: { a: { host: h1, interface: tap1, mac: "0e:00:00:00:00:01", address: 10.0.0.1/24, security: shut } } }
-                  c: { subnet: 10.0.1.0/24, ports: { s: { host: h2, interface: tap1, mac: "0e:00:00:00:00:02", address: 10.0.1.2/24, security: [\(serverGroup)] } } }
-                routers: { r: { links: [{ bridge: b, address: 10.0.0.254/24 }, { bridge: c }] } }
-            """
-        return Fabric(try draw(text).withClusterKeys, localHost: "h1")
-    }
-
-    private func scope(_ settings: String = "", _ zones: TrackingPlan.Zones = .many) throws -> TrackingScope {
-        TrackingPlan(try fabric(settings), bound: [client], zones).scope(state, isFull: false)
-    }
-
-    private func tuple(_ port: UInt16) -> ConnectionTuple {
-        ConnectionTuple(
-            source: IPAddress(IPv4Address(bits: 0x0a00_0001)), destination: IPAddress(IPv4Address(bits: 0x0a00_0102)),
-            sourcePort: port, destinationPort: 80, ipProtocol: IPProtocol.tcp)
-    }
-
-    private func phases(_ ports: UInt16...) -> [ConnectionPhase?] {
-        ports.map { state.life(of: .connection(tuple($0), zone: .bridge(client.device)), now: start)?.phase }
-    }
-
-    @discardableResult
-    private func open(_ ports: Range<UInt16>) throws -> UInt16 {
-        let (fabric, scope) = (try fabric(), try scope())
-        let zone = try #require(scope.zones.values.first)
-        collector.follow(fabric, scope, nil)
-        let others = ["t/c/s", "t/r/b"].compactMap { PortPath($0).flatMap { fabric.topology.ports[$0] } }
-        var label = TrackingLabel(isClient: true, peer: others[0].tunnelKey)
-        (label.clientMAC, label.nextHopMAC) = (MACAddress(bits: 0x0e00_0000_0001), others[1].mac)
-        for tuple in ports.map(tuple) {
-            tracker.add(DatapathConnection(zone: zone, tuple, translated: tuple, label, used: start), now: start)
+        init(limit: Int? = nil, _ settings: String = "", hasRecords: Bool = true) throws {
+            tracker = UserspaceTracker(limit: limit)
+            collector = ConnectionCollector(tracker, state, omitting: .recordRequests) { _ in }
+            fabric = try Self.fabric(settings)
+            let lifetimes = fabric.topology.settings["t"].map { [Wire.Tag.tenant("t"): ConnectionLifetimes($0)] }
+            state.set(connections: [:], translations: [:], lifetimes: lifetimes ?? [:])
+            follow(fabric, hasRecords: hasRecords)
         }
-        return zone
-    }
 
-    private func send(_ flags: UInt16, from port: UInt16, in zone: UInt16, after time: UInt64) {
-        var key = FlowKey(tuple(port), from: .zero, to: .zero)
-        key.tcpFlags = flags
-        _ = tracker.apply(.follow(zone: zone), to: &key, now: start + time)
-    }
+        static func fabric(_ settings: String = "", serverGroup: String = "", clientHost: String = "h1") throws
+            -> Fabric
+        {
+            func tenant(_ name: String, _ settings: String) -> String {
+                """
+                  \(name):
+                    \(settings)
+                    securityGroups: { shut: {} }
+                    bridges:
+                      b: { subnet: 10.0.0.0/24, ports: { a: { host: \(clientHost), interface: tap\(name), mac: "0e:00:00:00:00:01", address: 10.0.0.1/24, security: shut } } }
+                      c: { subnet: 10.0.1.0/24, ports: { s: { host: h2, interface: tap\(name)2, mac: "0e:00:00:00:00:02", address: 10.0.1.2/24, security: [\(serverGroup)] } } }
+                    routers: { r: { links: [{ bridge: b, address: 10.0.0.254/24 }, { bridge: c }] } }
 
-    @Test func `only a connection that lasts gets a row, which ends with it`() throws {
-        let zone = try open(1..<3)
-        collector.step(now: start)
-        send(TCPFlags.rst, from: 1, in: zone, after: 0)
-        collector.step(now: start + ConnectionCollector.stepInterval)
-        #expect(phases(1, 2) == [nil, .open])
-        send(TCPFlags.rst, from: 2, in: zone, after: second / 2)
-        collector.step(now: start + second)
-        #expect(phases(2) == [.closed])
-    }
-
-    @Test func `a reset between sweeps closes the row, and a flushed table doesn't`() throws {
-        let zone = try open(1..<3)
-        collector.collectAll(now: start)
-        send(TCPFlags.rst, from: 1, in: zone, after: 70 * second)
-        collector.step(now: start + 80 * second)
-        tracker.sweep(.all, now: start, tracker.remove)
-        collector.step(now: start + 120 * second)
-        #expect(phases(1, 2) == [.closing, .open])
-    }
-
-    /// Reports flags as a slow-path flow does.
-    private func report(_ flags: UInt16, isReply: Bool, of port: UInt16) {
-        var entries = NewLogEntries()
-        let row = PathRow.connection(tuple(port), zone: .bridge(client.device))
-        _ = state.learn(
-            row.packet(flags: flags | TCPFlags.ack, isReply: isReply), owner: nil, now: start, newEntries: &entries)
-    }
-
-    @Test func `a client's FIN that an entry can't have missed belongs to an earlier connection`() throws {
-        let zone = try open(1..<4)
-        collector.collectAll(now: start)
-        collector.noteRejected(tuple(2), in: zone)
-        collector.noteLoaded(try #require(tracker.find(tuple(3), in: zone, now: start)), now: start)
-        for port in UInt16(1)...3 {
-            for isReply in [false, true] { report(TCPFlags.fin, isReply: isReply, of: port) }
+                """
+            }
+            let text = "hosts: { h1: { address: 192.0.2.1 }, h2: { address: 192.0.2.2 } }\ntenants:\n"
+            return Fabric(try draw(text + tenant("t", settings) + tenant("u", "")).withClusterKeys, localHost: "h1")
         }
-        collector.step(now: start + 30 * second)
-        #expect(phases(1, 2, 3) == [.open, .closing, .closing] && tracker.occupancy.count == 1)
+
+        func follow(_ fabric: Fabric, hasRecords: Bool = true) {
+            self.fabric = fabric
+            scope = TrackingPlan(fabric, bound: fabric.localPorts.map(fabric.path), hasRecords: hasRecords).scope
+            collector.follow(fabric, scope, nil, now: now)
+            collector.settle()
+            collector.step(now: now)
+        }
+
+        func wait(seconds: Double) {
+            let end = now + UInt64(seconds * 1e9)
+            // Long waits take long steps.
+            while now < end {
+                now = min(end, now + max(ConnectionCollector.stepInterval, (end - now) / 50))
+                collector.step(now: now)
+            }
+        }
+
+        private func path(_ tenant: String, _ device: String, _ name: String) -> PortPath {
+            PortPath(device: DevicePath(tenant: tenant, name: device), name: name)
+        }
+
+        func zone(_ tenant: String = "t") -> UInt16 { scope.zones[.port(path(tenant, "b", "a"))] ?? 0 }
+
+        func tuple(_ port: UInt16, _ ipProtocol: UInt8 = IPProtocol.tcp) -> ConnectionTuple {
+            ConnectionTuple(
+                source: IPAddress(IPv4Address(bits: 0x0a00_0001)),
+                destination: IPAddress(IPv4Address(bits: 0x0a00_0102)),
+                sourcePort: port, destinationPort: 80, ipProtocol: ipProtocol)
+        }
+
+        /// Passes a packet through the client's zone, as its flows would.
+        func send(
+            _ tuple: ConnectionTuple, _ flags: UInt16 = TCPFlags.ack, isReply: Bool = false, of tenant: String = "t"
+        ) {
+            let ports = fabric.topology.ports
+            var label = TrackingLabel(isClient: true, peer: ports[path(tenant, "c", "s")]?.tunnelKey ?? 0)
+            label.clientMAC = MACAddress(bits: 0x0e00_0000_0001)
+            label.nextHopMAC = ports[path(tenant, "r", "b")]?.mac ?? .zero
+            var key = FlowKey(isReply ? tuple.reversed : tuple, from: .zero, to: .zero)
+            key.tcpFlags = tuple.ipProtocol == IPProtocol.tcp ? flags : 0
+            let step: TrackingStep =
+                isReply
+                ? .lookUp(TrackingPass(.reply, zone: zone(tenant)))
+                : .commit(TrackingCommit(zone: zone(tenant), label, for: key))
+            _ = tracker.apply(step, to: &key, now: now)
+        }
+
+        func open(_ ports: some Sequence<UInt16>, _ ipProtocol: UInt8 = IPProtocol.tcp, of tenant: String = "t") {
+            for port in ports {
+                send(tuple(port, ipProtocol), TCPFlags.syn, of: tenant)
+                send(tuple(port, ipProtocol), TCPFlags.syn | TCPFlags.ack, isReply: true, of: tenant)
+                send(tuple(port, ipProtocol), of: tenant)
+            }
+        }
+
+        /// The source ports of the live records.
+        var recorded: [UInt16] { state.records { !$1.phase.hasEnded }.map(\.key.tuple.sourcePort).sorted() }
+
+        func entries(of tenant: String = "t") -> [DatapathConnection] {
+            var entries: [DatapathConnection] = []
+            tracker.sweep(.all, now: now) { if $0.zone == zone(tenant), $0.label.isClient { entries.append($0) } }
+            return entries.sorted { $0.tuple.sourcePort < $1.tuple.sourcePort }
+        }
+
+        var ports: [UInt16] { entries().map(\.tuple.sourcePort) }
     }
 
-    @Test func `a reset that bypassed an entry removes it, unless the client has reconnected`() throws {
-        let zone = try open(1..<4)
-        collector.collectAll(now: start)
-        for port in UInt16(1)...3 { report(TCPFlags.rst, isReply: true, of: port) }
-        collector.noteSYN(tuple(1), in: zone, now: start + second / 2)
-        send(TCPFlags.ack, from: 1, in: zone, after: second / 2)
-        // This SYN gets no reply.
-        collector.noteSYN(tuple(2), in: zone, now: start + 2 * second)
-        collector.step(now: start + 30 * second)
-        #expect(phases(1, 2, 3) == [.open, .closed, .closed] && tracker.occupancy.count == 1)
+    private static let second: UInt64 = 1_000_000_000
+
+    @Test func `only a connection that lasts gets a record, which ends with it`() throws {
+        let host = try Host()
+        host.open([1, 2])
+        host.send(host.tuple(1), TCPFlags.rst)
+        host.wait(seconds: 1)
+        #expect(host.recorded == [2] && host.state.connectionCount.count == 1)
+        host.send(host.tuple(2), TCPFlags.rst)
+        host.wait(seconds: 1)
+        #expect(host.recorded.isEmpty && host.state.connectionCount.count == 0)
+    }
+
+    @Test func `a UDP session gets a record once it is more than one exchange`() throws {
+        let host = try Host()
+        host.open([1, 2], IPProtocol.udp)
+        host.wait(seconds: 5)
+        host.send(host.tuple(2, IPProtocol.udp))
+        host.wait(seconds: 1)
+        #expect(host.recorded == [2])
+    }
+
+    @Test func `a reset that no sweep saw ends the record, and a flush restores the others`() throws {
+        let host = try Host()
+        host.open([1, 2])
+        host.wait(seconds: 20)
+        let reset = try #require(host.entries().first)
+        host.tracker.remove(reset)
+        host.wait(seconds: 31)
+        #expect(host.recorded == [2])
+        host.tracker.sweep(.all, now: host.now, host.tracker.remove)
+        host.wait(seconds: 0.2)
+        #expect(host.ports == [2] && host.collector.counters.flushes == 1)
     }
 
     @Test func `a firewall that is added later applies to open connections`() throws {
-        let zone = try open(1..<2)
-        collector.collectAll(now: start)
-        #expect(tracker.occupancy.count == 1)
-        collector.follow(try fabric(serverGroup: "shut"), try scope(), nil)
-        send(TCPFlags.ack, from: 1, in: zone, after: 2 * second)
-        collector.collectAll(now: start + 2 * second)
-        #expect(tracker.occupancy.count == 0)
+        let host = try Host()
+        host.open([1])
+        host.wait(seconds: 2)
+        host.follow(try Host.fabric(serverGroup: "shut"))
+        host.send(host.tuple(1))
+        host.wait(seconds: 1)
+        #expect(host.ports.isEmpty && host.recorded.isEmpty)
     }
 
-    @Test func `a zone is emptied into rows before another port gets it`() throws {
-        let zone = try open(1..<2)
-        collector.step(now: start)
-        var scope = try scope()
-        (scope.ports, scope.zones) = ([zone: .host("other")], [.host("other"): zone])
-        collector.follow(try fabric(), scope, nil)
-        #expect(tracker.occupancy.count == 0 && phases(1) == [.open])
+    @Test func `a port that leaves publishes all its connections, and gets them back when it returns`() throws {
+        let host = try Host()
+        host.open([1], IPProtocol.udp)
+        host.send(host.tuple(2), TCPFlags.syn)
+        host.follow(try Host.fabric(clientHost: "h2"))
+        #expect(host.recorded == [1, 2] && host.tracker.occupancy.count == 0)
+        host.follow(try Host.fabric())
+        #expect(host.ports == [1, 2])
     }
 
-    @Test func `connections over a port's limit are removed`() throws {
-        state.set(
-            connections: [.tenant("t"): ConnectionBounds(perPort: 10, perTenant: 99)], translations: [:], lifetimes: [:]
-        )
-        try open(1..<17)
-        collector.collectAll(now: start)
-        #expect(tracker.occupancy.count == 10)
-        #expect(try scope().openingPorts.isEmpty)
+    @Test func `before the cluster's upgrade, inherited entries become reservations and no record is written`() throws {
+        let host = try Host(hasRecords: false)
+        host.open([1])
+        host.wait(seconds: 1)
+        #expect(host.entries().map(\.label.isReservation) == [true] && host.recorded.isEmpty)
+        #expect(host.state.connections(limit: 9) { _ in true }.map(\.life.phase) == [.open])
     }
 
-    @Test func `own lifetimes, low limits and the host's addresses in a table without zones keep rows`() throws {
-        #expect(try scope("lifetimes: { tcpClosing: 2 }").zones.isEmpty)
-        #expect(try scope("limits: { connectionsPerPort: 100 }").zones.isEmpty)
-        #expect(try scope("", .shared(hostNetworks: [Prefix(tuple(1).source, length: 8)])).zones.isEmpty)
-        #expect(try Array(scope("", .shared(hostNetworks: [])).zones.values) == [0])
+    @Test(arguments: [
+        ("", 5 * 86_400.0), ("timeouts: { tcpEstablished: 20 }", 20), ("timeouts: { tcpEstablished: 604800 }", 604_800),
+    ])
+    func `an idle connection lasts as long as its tenant says`(settings: String, seconds: Double) throws {
+        let host = try Host(settings)
+        host.open([1])
+        host.wait(seconds: 15)
+        host.wait(seconds: seconds - 16)
+        #expect(host.ports == [1])
+        host.wait(seconds: min(32, seconds / 3))
+        #expect(host.ports.isEmpty)
+    }
+
+    @Test func `a half-closed connection lasts an hour`() throws {
+        let host = try Host()
+        host.open([1])
+        host.send(host.tuple(1), TCPFlags.fin | TCPFlags.ack)
+        host.wait(seconds: 3599)
+        #expect(host.ports == [1] && host.recorded == [1])
+        host.wait(seconds: 2)
+        #expect(host.ports.isEmpty)
+    }
+
+    @Test func `a quota counts entries, and gives up those that are stale`() throws {
+        let host = try Host()
+        host.state.set(
+            connections: [.tenant("t"): ConnectionBounds(perPort: 10, perTenant: .max)], translations: [:],
+            lifetimes: [:])
+        let owner = ConnectionOwner(port: .port(try #require(PortPath("t/b/a"))), tenant: .tenant("t"))
+        let new = Learned.connection(host.tuple(99), zone: .tenant("any"), flags: 0)
+        host.open(1...10)
+        host.wait(seconds: 7900)
+        #expect(host.state.isCounted(owner.tenant) && !host.state.isCounted(.tenant("u")))
+        #expect(host.state.shortage(for: new, owner: owner) == Shortage(.portConnections, of: owner.port))
+        host.send(host.tuple(1))
+        host.wait(seconds: 200)
+        #expect(host.ports == [1] && host.state.shortage(for: new, owner: owner) == nil)
+    }
+
+    @Test func `a full table evicts single exchanges of the largest tenant, and nothing else`() throws {
+        let host = try Host(limit: 1000)
+        host.open(1...50, IPProtocol.udp, of: "u")
+        host.open(1...100)
+        host.open(1...700, IPProtocol.udp)
+        host.wait(seconds: 2)
+        #expect(host.tracker.occupancy.count <= 750 && host.entries(of: "u").count == 50)
+        #expect(host.entries().count { $0.phase == .open } == 100 && host.state.hasRoomForEntries(of: .tenant("t")))
+    }
+
+    @Test func `a table full of open connections refuses the largest tenant, and at last all`() throws {
+        let host = try Host(limit: 1000)
+        host.open(1...50, of: "u")
+        host.open(1...750)
+        host.wait(seconds: 2)
+        #expect(host.ports.count == 750)
+        #expect(["t", "u"].map { host.state.hasRoomForEntries(of: .tenant($0)) } == [false, true])
+        host.open(51...150, of: "u")
+        host.wait(seconds: 1)
+        #expect(!host.state.hasRoomForEntries(of: .tenant("new")))
+        for port in UInt16(1)...400 { host.send(host.tuple(port), TCPFlags.rst) }
+        host.wait(seconds: 5)
+        #expect(host.state.hasRoomForEntries(of: .tenant("t")))
+    }
+
+    @Test func `a table without zones serves only a port outside the host's networks`() throws {
+        let fabric = try Host.fabric()
+        func zones(_ networks: [Prefix]) -> [UInt16] {
+            Array(
+                TrackingPlan(fabric, bound: fabric.localPorts.map(fabric.path), .shared(hostNetworks: networks)).scope
+                    .zones.values)
+        }
+        #expect(zones([Prefix(IPAddress(IPv4Address(bits: 0x0a00_0000)), length: 8)]).isEmpty)
+        #expect(zones([]) == [0])
     }
 }

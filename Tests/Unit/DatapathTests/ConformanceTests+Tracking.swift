@@ -157,6 +157,29 @@ extension ConformanceTests {
     }
 
     @Test(arguments: Engines.all, ["10.0.0.", "fd00::"])
+    func `an entry keeps its last use when parked, and its NAT when it becomes a reservation`(
+        _ kind: DatapathKind, _ network: String
+    ) throws {
+        try withEachProtocol(kind, network) { talk in
+            talk.allowNew()
+            try talk.passes(0x02, 10)
+            try talk.passes(0x12, isReply: true, 50, 11)
+            var entry = try #require(talk.entry)
+            #expect(entry.timeoutSeconds == entry.phase.seconds)
+            talk.tracker.park(entry, now: monotonicNanoseconds())
+            let parked = try #require(talk.entry)
+            #expect(parked.timeoutSeconds == .max && parked.used + 3_000_000_000 > entry.used)
+
+            entry.label.peer = TrackingLabel.reservationPeer
+            talk.tracker.update(entry)
+            #expect(talk.entry?.label == entry.label && talk.entry?.translated == talk.translated)
+            try talk.bench.send(talk.frame(talk.tuple, 0x10, 11, 51), into: 0)
+            #expect(try talk.bench.upcall().key.trackingMatch?.label.isReservation == true)
+            #expect(talk.entry?.timeoutSeconds != .max)
+        }
+    }
+
+    @Test(arguments: Engines.all, ["10.0.0.", "fd00::"])
     func `two connections from one source port to one server stay apart`(_ kind: DatapathKind, _ network: String) throws
     {
         try withEachProtocol(kind, network) { first in

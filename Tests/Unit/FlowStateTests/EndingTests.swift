@@ -15,7 +15,7 @@ import Wire
     private static func tuple(from source: IPAddress = gone) -> ConnectionTuple {
         ConnectionTuple(
             source: source, destination: IPAddress(IPv4Address(bits: 0x0a00_0163)), sourcePort: 123,
-            destinationPort: 53, ipProtocol: IPProtocol.udp)
+            destinationPort: 123, ipProtocol: IPProtocol.udp)
     }
 
     private static func answered(_ tuple: ConnectionTuple, zone: Wire.Tag = zone) -> [Learned] {

@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import Agent
 import Fabric
-import FlowState
 import FlowTables
 import Simulation
 import TestSupport
@@ -28,7 +27,7 @@ import Wire
                 """
         let topology = try draw(manifest).withClusterKeys
         let host = TestHost(topology: topology, state: TableState())
-        var scope = TrackingPlan(host.fabric, bound: topology.ports.keys).scope(StateTable(), isFull: false)
+        var scope = TrackingPlan(host.fabric, bound: topology.ports.keys).scope
         scope.zones[host.fabric.tag(host.port("t/a/two"))] = nil
         let zone = try #require(scope.zones[host.fabric.tag(host.port(client))])
         var simulator = Simulator(fabric: host.fabric, state: host.state, scope: scope)

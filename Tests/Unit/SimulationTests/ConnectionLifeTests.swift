@@ -27,20 +27,20 @@ import Wire
         Recording(
             "a forged sender is answered six times", "0 c S, 0 s S., 1 s S., 3 s S., 7 s S., 31 s S.", .opening,
             known: 60),
-        Recording("a handshake", handshake, .open, known: 8000),
-        Recording("both open at once (RFC 9293 section 3.5)", "0 c S, 0 s S, 0 c S., 0 s S.", .open, known: 8000),
-        Recording("a connection that is older than what is known", "0 c P., 0 s .", .open, known: 8000),
+        Recording("a handshake", handshake, .open, known: 432_000),
+        Recording("both open at once (RFC 9293 section 3.5)", "0 c S, 0 s S, 0 c S., 0 s S.", .open, known: 432_000),
+        Recording("a connection that is older than what is known", "0 c P., 0 s .", .open, known: 432_000),
         Recording("refused", "0 c S, 0 s R.", .closed, known: 10),
         Recording("a port scan", "0 c S, 0 s S., 0 c R", .closed, known: 10),
-        Recording("the client has sent all, the server has not", handshake + "9 c F., 9 s .", .closing, known: 249),
+        Recording("the client has sent all, the server has not", handshake + "9 c F., 9 s .", .closing, known: 3609),
         Recording("both have", handshake + "9 c F., 9 s F., 9 c .", .closing, known: 69),
         Recording("reset", handshake + "9 s R.", .closed, known: 69),
         Recording("reset, while data is on its way", handshake + "9 s R, 9 s P.", .closed, known: 69),
-        Recording("a reset that both ends ignore", handshake + "9 s R, 40 s P., 40 c .", .open, known: 8040),
+        Recording("a reset that both ends ignore", handshake + "9 s R, 40 s P., 40 c .", .open, known: 432_040),
         Recording(
             "a client that goes on after a reset in the server's name", handshake + "9 s R, 40 c P.", .closed,
             known: 100),
-        Recording("the same ports again", handshake + "9 s R., 20 c S, 20 s S., 20 c .", .open, known: 8020),
+        Recording("the same ports again", handshake + "9 s R., 20 c S, 20 s S., 20 c .", .open, known: 432_020),
     ]
 
     /// Calls something with each segment: when it came, nanoseconds, whether the server sent it, and its flags.

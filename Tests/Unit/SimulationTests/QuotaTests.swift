@@ -8,10 +8,11 @@ import Wire
 
 @Suite struct QuotaTests {
     private final class Table {
-        private var table = ConnectionTable(seed: 3, limit: 64)
+        private var table: ConnectionTable
         private var next: UInt32 = 1
         init(_ standard: ConnectionBounds, _ byTenant: [Wire.Tag: ConnectionBounds] = [:]) {
-            table.records.setBounds(standard, byTenant: byTenant)
+            table = ConnectionTable(seed: 3, limit: 64, standard: standard)
+            table.records.bounds = byTenant
         }
         /// Begins connections at a port of a tenant until one is refused; how many there were.
         func fill(_ tenant: String, _ port: UInt64, upTo most: Int) -> Int {
@@ -34,8 +35,12 @@ import Wire
 
     @Test func `a port and a tenant have what they may have and no more, and what ends is given back`() {
         let table = Table(
-            ConnectionBounds(perPort: 10, perTenant: 15),
-            [.tenant("small"): ConnectionBounds(perPort: 3, perTenant: 5)])
+
+            .none,
+            [
+                .tenant("a"): ConnectionBounds(perPort: 10, perTenant: 15),
+                .tenant("small"): ConnectionBounds(perPort: 3, perTenant: 5),
+            ])
         #expect(table.fill("a", 1, upTo: 20) == 10)
         #expect(table.fill("a", 2, upTo: 20) == 5)
         #expect(table.fill("a", 3, upTo: 20) == 0)
@@ -56,6 +61,13 @@ import Wire
         #expect(table.fill("flood", 3, upTo: 1) == 0)
         #expect(table.fill("good", 2, upTo: 500) == 4, "until there is none")
         #expect(table.count == 64)
+    }
+
+    @Test func `default quotas refuse nothing until only the reserve is left`() {
+        let table = Table(ConnectionBounds(perPort: 2, perTenant: 3))
+        #expect(table.fill("flood", 1, upTo: 500) == 64 - 64 / 8)
+        #expect(table.fill("good", 2, upTo: 500) == 2)
+        #expect(table.fill("good", 3, upTo: 500) == 1)
     }
 
     @Test func `connections in a zone live as long as its tenant's settings say`() {

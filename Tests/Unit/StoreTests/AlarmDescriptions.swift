@@ -208,11 +208,19 @@ extension Alarm.Kind {
             * **Action:** Configure the other program to ignore [Selvage's objects](../concepts/host-networking.md). \
             Remove saved tables with the command in the alarm's message.
             """
+        case .capacity:
+            """
+            * **Cause:** In the last five minutes, this host has refused a tenant's connection, lease, route or other flow \
+            state, because of a [tenant quota](manifest.md#tenant-quotas) or a [full table](limits.md#per-host-limits). \
+            The alarm names the tenant and the limit.
+            * **Impact:** Existing connections and other tenants aren't affected. `selvage trace` shows the same limit.
+            * **Action:** Raise the quota that the alarm names, or find the source of the load with `selvage observe`.
+            """
         case .datapath:
             """
             * **Cause:** The kernel has `openvswitch`, but can't load another module that the kernel datapath needs. \
             The alarm names the module.
-            * **Impact:** Without `nf_conntrack_netlink` or `nfnetlink_cttimeout`, tracked connections take the slow \
+            * **Impact:** Without `nf_conntrack_netlink`, tracked connections take the slow \
             path. Without `vxlan`, `ip_gre` or `cls_flower`, the node switches to the userspace datapath. If you \
             started it with `--datapath kernel`, the host's tunnels don't work instead.
             * **Action:** Install the module or allow it in `/etc/modprobe.d`, then run `systemctl restart selvage`. \

@@ -286,6 +286,11 @@ import Wire
         return (upgrade(to: 14) + [objects.map { .put($0) }]).map { Transaction(time: 2500, operations: $0) }
     }
 
+    /// The format changes what nodes gossip, and adds no command.
+    private static var commandsOfFormat15: [Transaction] {
+        upgrade(to: 15).map { Transaction(time: 2600, operations: $0) }
+    }
+
     private static func upgrade(to format: UInt8) -> [[Transaction.Operation]] {
         let nodes = [1, 21, 22].map { (number: UInt64) in
             NodeRecord(
@@ -309,6 +314,7 @@ import Wire
             (1, commands), (5, commandsOfFormat5), (6, commandsOfFormat6), (7, commandsOfFormat7),
             (8, commandsOfFormat8), (9, commandsOfFormat9), (10, version < 10 ? [] : commandsOfFormat10),
             (11, commandsOfFormat11), (12, commandsOfFormat12), (13, commandsOfFormat13), (14, commandsOfFormat14),
+            (15, commandsOfFormat15),
         ]
         for command in formats.filter({ $0.0 <= version }).flatMap(\.1) {
             entries.append(Entry(term: 2, index: UInt64(entries.count + 1), content: .command(command.encode())))
@@ -348,7 +354,7 @@ import Wire
         try Files.replace("\(directory)/snapshot-\(version).snap", snapshot)
     }
 
-    @Test(arguments: [1, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14])
+    @Test(arguments: [1, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15])
     func `the log and the snapshot of a version are read, and make the same state`(
         _ version: Int
     ) throws {
@@ -372,7 +378,8 @@ import Wire
         #expect(read.trials == state.trials && read.keys == state.keys && (version < 8) == read.trials.isEmpty)
     }
 
-    @Test(arguments: [1, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14]) func `this version still writes what earlier ones wrote`(
+    @Test(arguments: [1, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15])
+    func `this version still writes what earlier ones wrote`(
         _ version: Int
     )
         throws

@@ -13,11 +13,12 @@ package struct PacketCounts: Counts {
     private let state: StateTable
     private let strangers: UInt64?
     private let trackedPorts: Int
+    private let barriers: BarrierCounters
 
     package init(_ agent: Agent, _ datapath: DatapathStatistics?) {
         (threads, self.datapath, state) = (agent.counters(), datapath, agent.state)
         strangers = datapath.map(agent.strangers)
-        trackedPorts = agent.trackedPorts
+        (trackedPorts, barriers) = (agent.trackedPorts, agent.barrierCounters)
     }
 
     private static let packets = Metric.by(
@@ -129,6 +130,15 @@ package struct PacketCounts: Counts {
         Counter(
             "ports tracked in the datapath", { UInt64($0.trackedPorts) },
             Metric("selvage_datapath_tracked_ports", "Ports whose new connections the datapath may track.")),
+        Counter(
+            "conntrack entries restored", { $0.barriers.restoredEntries },
+            help: "Entries restored from replicated records, after a migration, a restart or a flush."),
+        Counter(
+            "conntrack restores timed out", { $0.barriers.timeouts },
+            help: "Restores that went on without a host's answer. That host's youngest connections may have been lost."),
+        Counter(
+            "conntrack flushes", { $0.barriers.flushes },
+            help: "Times that another program flushed the conntrack table."),
         Counter(
             "connections refused, full", { $0.state.connectionCount.refused }, refused("connection"),
             help: "Connections not tracked because the table was full or a quota was reached."),

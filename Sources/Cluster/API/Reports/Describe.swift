@@ -36,7 +36,6 @@ func describe(_ actions: [Action], port: (PortNumber) -> String) -> String {
             } else {
                 "commit connection"
             }
-        case .track(.follow): "track connection"
         case .track(.lookUp): "look up connection"
         case .popVLAN: "pop vlan"
         case .truncate(let length): "truncate to \(length)"

@@ -10,7 +10,7 @@ package struct Transaction: Sendable, Equatable {
     /// that doesn't support it would have to stop.
     ///
     /// The declarations of kinds and fields raise it by their `since`.
-    package static let format = ObjectKind.all.reduce(reusableTokenFormat) { max($0, $1.newestFormat) }
+    package static let format = ObjectKind.all.reduce(TunnelKeys.recordsFormat) { max($0, $1.newestFormat) }
     /// The first format whose commands name their caller.
     package static let callerFormat: UInt8 = 5
     /// The first format with ``Precondition/tenant(_:fingerprint:)``.

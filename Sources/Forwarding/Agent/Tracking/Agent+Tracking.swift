@@ -14,88 +14,110 @@ import Wire
 /// The connections that a host's datapath tracks.
 struct TrackingControl {
     var plan = TrackingPlan()
-    var scope = TrackingScope()
-    /// Set once the datapath's table is half full, until it is down to 3/8. The other half of the kernel's is the host's.
-    var isFull = false
-    /// The host and ports that other hosts were told to have no room, and when.
+    /// The host and ports that other hosts were told to have no zone, and when.
     var announced: (owners: Set<Tag>, at: UInt64) = ([], 0)
-    var collecting: (thread: NamedThread, stop: Descriptor)?
+    var collecting: NamedThread?
+
+    var scope: TrackingScope { plan.scope }
+}
+
+/// Wakes and stops the collector's thread.
+final class CollectorSignal: Sendable {
+    private let event: Descriptor
+    let isStopping = Atomic(false)
+
+    init() throws { event = Descriptor(try SystemError.check(cl_eventfd(), "create an event descriptor")) }
+
+    func wake() { cl_eventfd_signal(event.number) }
+
+    func wait(until time: UInt64) {
+        let milliseconds = (time - min(time, monotonicNanoseconds()) + 999_999) / 1_000_000
+        if waitReadable(event.number, timeoutMilliseconds: Int32(milliseconds)) { cl_eventfd_drain(event.number) }
+    }
 }
 
 extension Agent {
-    /// Lets the datapath track connections. Call this once all nodes have ``TunnelKeys/trackingFormat``. Doesn't block.
-    package func allowTracking() {
-        mayTrack.store(true, ordering: .relaxed)
-    }
+    /// Sets the cluster's command format, which decides what the datapath may track. The next topology applies it. Doesn't block.
+    package func setFormat(_ format: UInt8) { self.format.store(format, ordering: .relaxed) }
 
-    package var isTrackingAllowed: Bool { mayTrack.load(ordering: .relaxed) }
+    package var isTrackingAllowed: Bool { format.load(ordering: .relaxed) >= TunnelKeys.trackingFormat }
 
-    /// Gives the open connections in the datapath their rows.
+    /// Gives the open connections in the datapath their records.
     @available(*, noasync)
-    package func collectConnections() { collector?.collectAll(now: monotonicNanoseconds()) }
+    package func collectConnections() { collector.collectAll(now: monotonicNanoseconds()) }
 
     /// The number of ports whose connections the datapath tracks.
-    package var trackedPorts: Int { control.withLock { $0.tracking.scope.openingPorts.count } }
-
-    func startCollecting(_ control: inout Control) throws {
-        if let collector { state.onMissingConnection { collector.fetch($0, $1, now: monotonicNanoseconds()) } }
-        let stop = Descriptor(try SystemError.check(cl_eventfd(), "create an event descriptor"))
-        let thread = try NamedThread("sel-collect") { [self] in
-            let pause = Int32(ConnectionCollector.stepInterval / 1_000_000)
-            while !waitReadable(stop.number, timeoutMilliseconds: collector?.isIdle != false ? 8 * pause : pause) {
-                collector?.step(now: monotonicNanoseconds())
-                followLimits()
-            }
-        }
-        control.tracking.collecting = (thread, stop)
+    package var trackedPorts: Int {
+        control.withLock { $0.tracking.scope.hasRecords ? $0.tracking.scope.zones.count : 0 }
     }
 
-    /// Collects for the last time. Call this while rows still reach the journal.
+    package var barrierCounters: BarrierCounters { collector.counters }
+
+    func startCollecting(_ control: inout Control) throws {
+        state.onEntryQuery { [collector] in collector.answer($0, now: monotonicNanoseconds()) }
+        state.onRecordRequests { [collectorSignal] in collectorSignal.wake() }
+        control.tracking.collecting = try NamedThread("sel-collect") { [self] in
+            var nextEviction: UInt64 = 0
+            while !collectorSignal.isStopping.load(ordering: .acquiring) {
+                let now = monotonicNanoseconds()
+                let next = collector.step(now: now)
+                if now >= nextEviction {
+                    makeRoomForRows(now: now)
+                    nextEviction = now + max(ConnectionCollector.stepInterval, 2 * (monotonicNanoseconds() - now))
+                }
+                self.control.withLockIfAvailable { announceMissingZones(&$0) }
+                collectorSignal.wait(until: next)
+            }
+        }
+    }
+
+    /// Collects for the last time. Call this while records still reach the journal.
     package func stopCollecting() {
-        guard let (thread, stop) = control.withLock({ $0.tracking.collecting.take() }) else { return }
-        cl_eventfd_signal(stop.number)
+        guard let thread = control.withLock({ $0.tracking.collecting.take() }) else { return }
+        collectorSignal.isStopping.store(true, ordering: .releasing)
+        collectorSignal.wake()
         thread.join()
         datapath.tracker?.retire()
         for thread in control.withLock({ $0.threads }) { thread.post(.refuseNewConnections) }
-        // Flows first: they may still have the FIN of an earlier connection on the same ports, which the sweep corrects.
         _ = ask { PacketThread.Message.reportUse($0) }
-        collector?.collectAll(isLast: true, now: monotonicNanoseconds())
+        collector.collectAll(isLast: true, now: monotonicNanoseconds())
     }
 
     /// Updates the ports whose connections the datapath tracks. Returns the tags of those that changed.
     func reconcileTracking(_ control: inout Control) -> Set<Tag> {
-        guard mayTrack.load(ordering: .relaxed) else { return [] }
-        let noTable = TrackingPlan.Zones.noTable(missingModules: datapath.missingTrackerModules.map(\.rawValue))
-        let zones: TrackingPlan.Zones? = DroppedErrors.attempt("new connections take the slow path") {
-            guard let tracker = datapath.tracker else { return noTable }
-            return tracker.hasZones ? .many : .shared(hostNetworks: try RouteNetlink().addresses().map(\.network))
+        let old = control.tracking.scope
+        if isTrackingAllowed {
+            let noTable = TrackingPlan.Zones.noTable(missingModules: datapath.missingTrackerModules.map(\.rawValue))
+            let zones: TrackingPlan.Zones? = DroppedErrors.attempt("new connections take the slow path") {
+                guard let tracker = datapath.tracker else { return noTable }
+                return tracker.hasZones ? .many : .shared(hostNetworks: try RouteNetlink().addresses().map(\.network))
+            }
+            control.tracking.plan = TrackingPlan(
+                control.fabric, bound: control.numbers.keys, zones ?? noTable,
+                hasRecords: format.load(ordering: .relaxed) >= TunnelKeys.recordsFormat)
         }
-        control.tracking.plan = TrackingPlan(control.fabric, bound: control.numbers.keys, zones ?? noTable)
-        let scope = control.tracking.plan.scope(state, isFull: control.tracking.isFull)
-        collector?.follow(control.fabric, scope, control.replication)
-        let old = exchange(&control.tracking.scope, with: scope)
-        announceCapacity(&control)
+        let scope = control.tracking.scope
+        collector.follow(control.fabric, scope, control.replication, peers: control.peers, now: monotonicNanoseconds())
+        announceMissingZones(&control)
         return scope.changes(from: old, localPorts: control.numbers.keys.map(Tag.port))
     }
 
-    /// Stops new entries while the datapath's table or a port's share of rows is half full.
-    private func followLimits() {
-        let (count, limit) = datapath.tracker?.occupancy ?? (0, .max)
-        control.withLockIfAvailable { control in
-            control.tracking.isFull = count >= limit / 8 * (control.tracking.isFull ? 3 : 4)
-            let isCurrent =
-                control.tracking.scope.isAllowed == mayTrack.load(ordering: .relaxed)
-                && control.tracking.scope == control.tracking.plan.scope(state, isFull: control.tracking.isFull)
-            if !isCurrent, control.hasInherited { _ = publish(&control, changed: []) }
-            announceCapacity(&control)
-        }
+    private func makeRoomForRows(now: UInt64) {
+        let gone = state.makeRoom(
+            tenants: {
+                let topology = topology
+                return Dictionary(
+                    topology.bridges.keys.map { (Tag.bridge($0), Tag.tenant($0.tenant)) }
+                        + topology.routers.keys.map { (Tag.router($0), Tag.tenant($0.tenant)) }
+                ) { $1 }
+            }, now: now)
+        if !gone.isEmpty { stateChanged(gone) }
     }
 
-    /// Tells other hosts where servers get no entries, so that connections to them begin with rows.
-    private func announceCapacity(_ control: inout Control) {
+    /// Tells other hosts which ports have no zone, so that rows own the connections with them.
+    private func announceMissingZones(_ control: inout Control) {
         let now = monotonicNanoseconds()
-        let owners = control.tracking.plan.portsWithoutZone.union(control.tracking.scope.isFull ? [.host(host)] : [])
-        let old = control.tracking.announced
+        let (owners, old) = (control.tracking.plan.portsWithoutZone, control.tracking.announced)
         guard owners != old.owners || now > old.at + StateLimits.healthLifetimeNanoseconds / 10 else { return }
         control.tracking.announced = (owners, now)
         // Only traces on other hosts read the finding.

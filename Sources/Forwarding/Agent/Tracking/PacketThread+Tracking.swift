@@ -1,8 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 import Datapath
 import Fabric
+import FlowState
 import FlowTables
 import Simulation
+import Topology
 import Wire
 
 /// Tells whether a port's tracked connections cause so many upcalls that it needs wide flows. Pure: callers pass the time.
@@ -24,100 +26,248 @@ extension PacketThread {
     func isBusy(_ port: PortIndex, _ key: FlowKey) -> Bool {
         // The members of a large pool are busy only together.
         if key.trackingMatch?.isReply == true { return busyServers.isBusy(now: now) }
-        return busyPorts[port]?.isBusy(now: now) == true && collector?.hasLoaded(epoch.fabric.tag(port)) == true
-    }
-
-    /// Whether a datagram's port is so new here that its last host may still be handing over its connections.
-    func mayHaveMoved(_ port: PortIndex, _ key: FlowKey) -> Bool {
-        key.ipProtocol == IPProtocol.udp && key.trackingPass != nil
-            && collector?.hasLoaded(epoch.fabric.tag(port)) == false
+        return busyPorts[port]?.isBusy(now: now) == true
     }
 
     /// Brings the last verdict in line with the datapath's table, which may know more than the packet's key and the rows.
-    func consultTracker(_ packet: borrowing UpcallPacket, at port: PortIndex, _ thread: any DatapathThread) {
-        guard let collector else { return }
+    ///
+    /// - Returns: false if the packet has been held, or sent to another lookup.
+    func consultTracker(
+        _ packet: borrowing UpcallPacket, at port: PortIndex, _ attempt: Attempt, _ thread: any DatapathThread
+    ) -> Bool {
         let key = packet.key
-        guard let tracking = simulator.verdict.tracking else {
-            if fetchesRows(for: key, collector) { simulate(packet, at: port) }
-            return
+        if case .awaitRestore(let closed)? = simulator.verdict.tracking?.task {
+            return !holdsForRestore(packet, of: closed)
         }
-        guard tracking.role != nil else { return }
-        if tracking.role == .reply { return _ = busyServers.note(now: now) }
-        if key.isSYN, key.trackingMatch != nil, let pass = key.trackingPass {
-            collector.noteSYN(key.tuple, in: pass.zone, now: now)
+        guard let collector, let pass = key.trackingPass else { return true }
+        let (match, role) = (key.trackingMatch, simulator.verdict.tracking?.role)
+        if let match, !match.label.isReservation {
+            guard match.label.isClient, let obstacle = simulator.verdict.obstacle else {
+                noteTrackedUpcall(role, at: port)
+                return true
+            }
+            // A datagram or a SYN may go to another server. Rows reset a segment, unless its server still serves.
+            let isNew = obstacle == .otherTarget && (key.isSYN || key.ipProtocol == IPProtocol.udp)
+            collector.release(key.tuple, in: pass.zone, keepingConnection: !isNew, now: now)
+            return !looksUpAgain(packet, pass, attempt, thread)
         }
-        let record = epoch.fabric.ports[Int(port.value)]
-        // An edge may have taken over another host's connections.
-        if busyPorts[port, default: BusyWatch()].note(now: now), record.mayShareClients {
-            collector.requestLoad(of: record.tag)
+        if !key.isSYN, match == nil, restoresEntry(for: key, pass, at: port, collector) {
+            return !looksUpAgain(packet, pass, attempt, thread)
         }
+        noteTrackedUpcall(role, at: port)
         // Several first packets may wait for the node together, such as the A and AAAA queries of one socket.
-        guard key.trackingMatch == nil, case .commit(let commit)? = tracking.atSender, commit.label.target != 0 else {
-            return
+        guard role != nil, case .commit(let commit)? = simulator.verdict.tracking?.atSender, commit.label.target != 0
+        else {
+            return true
         }
-        // A flow would also choose servers for sessions that only rows know so far.
-        if !commit.isTCP, !collector.hasLoaded(record.tag) { simulator.forbidFlow() }
         thread.synchronize()
-        guard let entry = collector.tracker.find(key.tuple, in: commit.zone, now: now), !entry.phase.hasEnded,
-            entry.label.target != commit.label.target
-        else { return }
-        simulator.committedTarget = entry.label.target
-        simulate(packet, at: port)
-        simulator.committedTarget = nil
+        guard let entry = collector.tracker.find(key.tuple, in: commit.zone, now: now), !entry.phase.hasEnded else {
+            return true
+        }
+        if entry.label.isReservation { return !looksUpAgain(packet, pass, attempt, thread) }
+        if entry.label.target != commit.label.target {
+            simulator.committedTarget = entry.label.target
+            simulate(packet, at: port)
+            simulator.committedTarget = nil
+        }
+        return true
     }
 
-    /// Makes the rows that the last simulation has missed, if this host's table has their connection.
-    private func fetchesRows(for key: FlowKey, _ collector: ConnectionCollector) -> Bool {
-        if let pass = key.trackingPass, key.trackingMatch?.label.isClient == true {
-            return collector.fetch(key.tuple, in: pass.zone, now: now)
+    private func noteTrackedUpcall(_ role: Tracking.Role?, at port: PortIndex) {
+        if role == .reply {
+            _ = busyServers.note(now: now)
+        } else if role != nil {
+            _ = busyPorts[port, default: BusyWatch()].note(now: now)
         }
-        // A datagram that was looked up in vain and may pass is new.
-        if key.ipProtocol == IPProtocol.udp, key.trackingPass != nil, !lacksState { return false }
-        return simulator.verdict.missed.contains { missed in
-            switch missed {
-            case .connection(let tuple, let zone), .translation(let tuple, let zone):
-                collector.fetch(tuple, zone, now: now)
-            case .fragment: false
+    }
+
+    /// Whether the connection of a packet has an entry after all. The packet has matched none.
+    private func restoresEntry(
+        for key: FlowKey, _ pass: TrackingPass, at port: PortIndex, _ collector: ConnectionCollector
+    )
+        -> Bool
+    {
+        let id = epoch.fabric.trackingID(of: port)
+        let isUnknown = !simulator.verdict.missed.isEmpty
+        let mayHaveEntry = key.ipProtocol == IPProtocol.tcp && (isUnknown || pass.kind == .reply)
+        return collector.restore(for: key, pass, at: id, mayHaveEntry: mayHaveEntry, now: now)
+            || pass.kind == .reply && simulator.verdict.outputs.isEmpty
+                && collector.reserve(forReply: key.tuple, in: pass.zone, now: now)
+    }
+
+    /// Sends a packet to a second lookup. Returns false, and drops the packet, if this was its second one.
+    private func looksUpAgain(
+        _ packet: borrowing UpcallPacket, _ pass: TrackingPass, _ attempt: Attempt, _ thread: any DatapathThread
+    ) -> Bool {
+        guard !pass.isRepeated else {
+            simulator.refuse(.filtered)
+            return false
+        }
+        var repeated = pass
+        repeated.isRepeated = true
+        execute(
+            Decision(sample: packet.key, mask: FlowMask(), actions: [.track(.lookUp(repeated))]), on: packet, attempt,
+            thread)
+        return true
+    }
+
+    // MARK: - Closed zones
+
+    func holdsForRestore(_ packet: borrowing UpcallPacket, of port: PortIndex) -> Bool {
+        let until = now + 2 * ConnectionCollector.barrierNanoseconds
+        guard awaitingRestore.hold(packet, for: epoch.fabric.tag(port), until: until) else { return false }
+        counters.held &+= 1
+        return true
+    }
+
+    /// Looks held packets up again. Those that find their zone still closed come back.
+    ///
+    /// - Parameter tags: the ports whose zones have changed.
+    func releaseRestored(_ tags: Set<Tag>, _ thread: any DatapathThread) {
+        if awaitingRestore.count == 0 { return }
+        for packet in awaitingRestore.take(now: now, isHere: tags.contains) {
+            guard let pass = packet.key.trackingPass, epoch.tracking.ports[pass.zone] != nil else { continue }
+            thread.execute([.track(.lookUp(pass))], on: packet)
+        }
+    }
+
+    // MARK: - Connections that rows own
+
+    /// The query for the entry that may own the last simulated packet's connection. Rows have decided that packet.
+    func entryQuery(for packet: borrowing UpcallPacket, at port: PortIndex) -> EntryQuery? {
+        let key = packet.key
+        guard epoch.tracking.hasRecords, !key.isSYN, !isArrival(key), key.ipFragment != FragmentKind.later, !key.hasVLAN
+        else { return nil }
+        let bytes = UnsafeRawBufferPointer(packet.bytes)
+        let ofError = Simulator.tupleOfErrorSender(
+            SimulatedPacket(key: key, layout: packet.layout, bytes: bytes.bytes, length: packet.length))
+        guard ofError != nil || key.ipProtocol == IPProtocol.tcp || key.ipProtocol == IPProtocol.udp else { return nil }
+        // A lookup can't carry fragments, nor a reply whose server's entry has met an obstacle.
+        let handsOver =
+            ofError == nil && (key.trackingPass == nil || key.trackingMatch.map { !$0.label.isReservation } == true)
+        return EntryQuery(
+            ofError ?? key.tuple, sentBy: epoch.fabric.trackingID(of: port), handsOver: handsOver, hints: [])
+    }
+
+    /// What a packet that rows have decided must wait for.
+    enum OwnerNeed {
+        case nothing
+        /// An ICMP error: records and rows may be those of an earlier connection with the same tuple.
+        case freshRecord
+        /// Another host's entry owns the connection, so rows would translate the packet differently or not at all.
+        case handOver
+    }
+
+    /// Has this host publish or hand over the entry that the last simulation lacks. Otherwise adds the query to the verdict.
+    func consultOwner(_ packet: borrowing UpcallPacket, at port: PortIndex, _ attempt: Attempt) -> OwnerNeed {
+        guard simulator.verdict.tracking?.role == nil, simulator.verdict.readsRows || simulator.verdict.hasBorrowedRows,
+            var query = entryQuery(for: packet, at: port)
+        else { return .nothing }
+        let isOwned =
+            query.handsOver && state.liveRecord(of: query.tuple, sentBy: query.sender)?.value.isOwnedByEntry == true
+        let isError = query.tuple.ipProtocol != packet.key.ipProtocol && attempt == .first
+        // A datagram that rows let through usually begins its connection.
+        let isSuspect =
+            lacksState || picksUp(packet.key) || answersUnknownSYN(packet.key)
+            || !simulator.verdict.missed.isEmpty
+                && (packet.key.ipFragment == FragmentKind.first || packet.key.trackingMatch != nil)
+        guard isOwned || isSuspect || isError, epoch.fabric.ports[Int(port.value)].attachment == .local else {
+            return .nothing
+        }
+        let sent = FlowKey(query.tuple, from: packet.key.etherSource, to: packet.key.etherDestination)
+        query.hints = simulator.ownerHints(for: sent, at: port)
+        let isAnswered = collector?.answer(query, now: now) ?? false
+        simulate(packet, at: port)
+        if isAnswered { return .nothing }
+        let zone = isError ? epoch.tracking.zones[epoch.fabric.tag(port)] : nil
+        let isServed =
+            zone.flatMap { collector?.tracker.find(query.tuple, in: $0, now: now) }?.label.isReservation == false
+        guard isOwned || isSuspect || isServed else { return .nothing }
+        simulator.noteMissing(.entry(query))
+        return isOwned ? .handOver : isServed ? .freshRecord : .nothing
+    }
+
+    /// Reserves the tuples of the last simulated packet in its client's zone, if it needs that and lacks it.
+    ///
+    /// - Returns: false if another connection has its source port. Simulate again.
+    func reserveTuples(of key: FlowKey, at port: PortIndex) -> Bool {
+        guard !simulator.verdict.translations.isEmpty, let collector else { return true }
+        let begins = key.isSYN || simulator.verdict.translations.contains(where: \.isNew)
+        let lacksEntry =
+            key.trackingPass != nil && key.trackingMatch == nil && key.tcpFlags & (TCPFlags.fin | TCPFlags.rst) == 0
+        guard begins || lacksEntry, key.trackingPass != nil || key.ipFragment == FragmentKind.first,
+            let zone = epoch.tracking.zones[epoch.fabric.tag(port)],
+            let (tuple, translated, label) = simulator.reservation
+        else { return true }
+        let owner = simulator.chargedOwner(at: port)
+        if begins, !state.hasRoomForEntries(of: owner.tenant) {
+            simulator.refuse(for: Shortage(.conntrack, of: owner.tenant), of: owner)
+        } else if collector.reserve(
+            DatapathConnection(zone: zone, tuple, translated: translated, label, used: now), now: now)
+        {
+            reservedLabel = label
+        } else if begins {
+            simulator.takenPorts.append(translated.sourcePort)
+            simulator.refuse(.portsExhausted)
+            return false
+        }
+        return true
+    }
+
+    // MARK: - Collisions at servers
+
+    /// Does the task of the last simulated arrival. Returns false if the packet has been held or decided anew.
+    func performArrivalTask(_ packet: borrowing UpcallPacket, _ thread: any DatapathThread) -> Bool {
+        guard let collector, let task = simulator.verdict.tracking?.task else { return true }
+        switch task {
+        case .awaitRestore(let port): return !holdsForRestore(packet, of: port)
+        case .removeServerEntry:
+            guard let zone = packet.key.trackingPass?.zone else { break }
+            collector.tracker.find(packet.key.tuple, in: zone, now: now).map(collector.tracker.remove)
+        case .changeSourcePort(let server, .reserved):
+            if reopensByRows(packet, to: server, thread) { return false }
+            simulator.refuse(.portsExhausted)
+        case .changeSourcePort(let server, let kind):
+            let port = collector.changeSourcePort(
+                of: packet.key, simulator.ownerHints(for: packet.key.reply, at: server),
+                isPublished: kind == .published,
+                serverKey: epoch.fabric.ports[Int(server.value)].tunnelKey, now: now)
+            if let port {
+                simulator.simulateResent(SimulatedPacket(packet.key), as: kind, from: port, to: server)
+            } else {
+                simulator.refuse(.portsExhausted)
             }
         }
+        return true
     }
 
-    /// Returns a connection to the datapath after rows have decided one of its packets.
-    func loadEntry(for key: FlowKey, at port: PortIndex) {
-        guard let collector, simulator.verdict.tracking == nil, simulator.verdict.outputs.count == 1,
-            let zone = epoch.tracking.zones[epoch.fabric.tag(port)]
-        else { return }
-        let begins = simulator.verdict.beginsConnection
-        let translations = simulator.verdict.translations
-        if key.trackingMatch?.label.isClient == true, translations.contains(where: \.isNew) {
-            // Rows have chosen another server.
-            collector.tracker.find(key.tuple, in: zone, now: now).map(collector.tracker.remove)
+    /// Decides a returned request again, as its client sent it, and without the source port that it had.
+    private func reopensByRows(_ packet: borrowing UpcallPacket, to server: PortIndex, _ thread: any DatapathThread)
+        -> Bool
+    {
+        guard let (client, request) = simulator.sender(of: packet.key, to: server),
+            let number = epoch.number(of: client),
+            let use = simulator.verdict.translations.first,
+            packet.key.isSYN || state.life(of: use)?.isAnswered == false
+        else { return false }
+        var original = packet.owned()
+        original.bytes.withUnsafeMutableBytes { bytes in
+            let rewriter = FrameRewriter(
+                bytes, layout: packet.layout, partialChecksum: packet.offload.hasPartialChecksum)
+            var mask = FlowMask()
+            for field in [FlowField.etherSource, .etherDestination] { mask.include(field) }
+            rewriter.setEthernet(request, mask.bits)
+            rewriter.setTuple(request.tuple)
         }
-        if key.ipProtocol == IPProtocol.tcp, key.trackingPass?.kind == .sent, key.trackingMatch == nil,
-            key.tcpFlags & (TCPFlags.syn | TCPFlags.rst) == 0
-        {
-            collector.noteRejected(key.tuple, in: zone)
+        original.key = FlowKey()
+        original.key.inPort = number.value
+        if let zone = epoch.tracking.zones[epoch.fabric.tag(client)] {
+            original.key.recirculationID = TrackingPass(.sent, zone: zone).id
+            original.key.trackingMatch = TrackingMatch(
+                TrackingLabel(isClient: true, peer: TrackingLabel.reservationPeer), isReply: false)
         }
-        let isArrival = key.trackingPass?.kind == .reply
-        let isWanted =
-            key.ipProtocol == IPProtocol.udp && begins
-            ? !translations.isEmpty && !key.hasVLAN
-            : key.trackingPass != nil && key.tcpFlags & (TCPFlags.syn | TCPFlags.fin | TCPFlags.rst) == 0
-        guard isWanted, translations.first?.isReturn ?? simulator.verdict.connections.first?.isReturn == isArrival,
-            translations.allSatisfy({ $0.original.source == $0.reply.destination })
-        else { return }
-        let reply = isArrival ? simulator.verdict.headers[Int(simulator.verdict.outputs[0].header)].key : key.reply
-        collector.load(
-            reply.reply, from: epoch.fabric.tag(port),
-            wasRejected: key.trackingMatch == nil && key.ipProtocol == IPProtocol.tcp, now: now)
-    }
-
-    /// Sends a request that has just been simulated again from another source port, if it has collided at its server.
-    func resendAfterCollision(_ packet: borrowing UpcallPacket) {
-        guard let server = simulator.verdict.tracking?.collision,
-            let port = collector?.resolveCollision(
-                of: packet.key.tuple, serverKey: epoch.fabric.ports[Int(server.value)].tunnelKey, now: now)
-        else { return }
-        simulator.simulateResent(SimulatedPacket(packet.key), from: port, to: server)
+        simulator.takenPorts = [packet.key.sourcePort]
+        decide(kept: original, at: client, .last, thread)
+        return true
     }
 }

@@ -1,19 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 import Fabric
-import FlowState
-import FlowTables
 import Simulation
 import Topology
 import Wire
 
 /// Chooses the ports of a host whose connections its datapath may track. Pure.
 package struct TrackingPlan: Sendable {
-    private var scope = TrackingScope()
-    private var owners: [ConnectionOwner] = []
-    /// Ports that other hosts take for trackable, but that got no zone.
-    private(set) var portsWithoutZone: Set<Tag> = []
-    /// Whether anything in the topology may read connection state.
-    private var isNeeded = false
+    package private(set) var scope = TrackingScope()
+    /// Ports that other hosts take for trackable, but that got no zone. The host's tag stands for all its ports.
+    package private(set) var portsWithoutZone: Set<Tag> = []
 
     /// The zones of a datapath's table.
     package enum Zones {
@@ -29,23 +24,23 @@ package struct TrackingPlan: Sendable {
     /// The plan before ``TunnelKeys/trackingFormat``.
     package init() {}
 
-    package init(_ fabric: Fabric, bound: some Sequence<PortPath>, _ zones: Zones = .many) {
+    package init(_ fabric: Fabric, bound: some Sequence<PortPath>, _ zones: Zones = .many, hasRecords: Bool = true) {
         let topology = fabric.topology
-        scope.isAllowed = true
-        isNeeded =
+        (scope.isAllowed, scope.hasRecords, scope.hasMirrors) = (true, hasRecords, !fabric.tables.mirrors.isEmpty)
+        // Whether anything in the topology may read connection state.
+        let isNeeded =
             !topology.securityGroups.isEmpty || !topology.chains.isEmpty
             || fabric.routers.contains { $0.translation >= 0 }
         guard isNeeded else { return }
         if case .shared = zones { scope.missingKernelFeatures = ["CONFIG_NF_CONNTRACK_ZONES"] }
         if case .noTable(let modules) = zones {
             scope.missingKernelFeatures = modules
-            scope.isFull = true
+            portsWithoutZone = [.host(fabric.localHost)]
             return
         }
-        scope.strictTenants = Set(topology.settings.values.filter(\.needsRows).map { .tenant($0.name) })
         addEntryHosts(fabric)
         let ports = bound.compactMap(fabric.port).filter(fabric.isTrackable).map { fabric.ports[Int($0.value)] }
-            .filter { $0.attachment == .local && !scope.strictTenants.contains($0.tenant) }
+            .filter { $0.attachment == .local }
         // A contested zone goes to a port in a security group, then to the oldest.
         for port in ports.sorted(by: {
             ($0.sentChain < 0 ? 1 : 0, $0.tunnelKey) < ($1.sentChain < 0 ? 1 : 0, $1.tunnelKey)
@@ -60,7 +55,6 @@ package struct TrackingPlan: Sendable {
                 continue
             }
             (scope.zones[port.tag], scope.ports[zone]) = (zone, port.tag)
-            owners.append(ConnectionOwner(port: port.tag, tenant: port.tenant))
         }
     }
 
@@ -73,39 +67,19 @@ package struct TrackingPlan: Sendable {
             }
         }
     }
-
-    /// The scope with the current use of quotas and of the table.
-    package func scope(_ state: StateTable, isFull: Bool) -> TrackingScope {
-        var scope = scope
-        scope.isFull = scope.isFull || isFull && isNeeded
-        scope.crowded = Set(owners.filter(state.isCrowded).map(\.port))
-        return scope
-    }
 }
 
 extension TrackingScope {
     /// The tags of the flows that may differ under another scope.
     package func changes(from old: TrackingScope, localPorts: @autoclosure () -> [Tag]) -> Set<Tag> {
-        var tags = crowded.symmetricDifference(old.crowded)
+        var tags: Set<Tag> = []
         if zones != old.zones {
             tags.formUnion(Set(zones.keys).union(old.zones.keys).filter { zones[$0] != old.zones[$0] })
         }
-        if isAllowed != old.isAllowed { tags.formUnion(localPorts()) }
-        if (isFull, strictTenants, entryHosts) != (old.isFull, old.strictTenants, old.entryHosts) {
+        if (isAllowed, hasRecords) != (old.isAllowed, old.hasRecords) { tags.formUnion(localPorts()) }
+        if (hasRecords, hasMirrors, entryHosts) != (old.hasRecords, old.hasMirrors, old.entryHosts) {
             tags.insert(Self.tag)
         }
         return tags
-    }
-}
-
-extension TenantSettings {
-    /// Whether the tenant has lifetimes or low limits that only rows can enforce from the first packet on.
-    fileprivate var needsRows: Bool {
-        let (plain, translated) = (StateLimits.connectionBounds, StateLimits.translationBounds)
-        let defaults: [Limit: Int] = [
-            .connections: plain.perTenant, .connectionsPerPort: plain.perPort, .translations: translated.perTenant,
-            .translationsPerPort: translated.perPort,
-        ]
-        return lifetimes.keys.contains { $0 != .icmp && $0 != .other } || defaults.contains { limits[$0] ?? .max < $1 }
     }
 }

@@ -14,24 +14,25 @@ extension Agent {
     @available(*, noasync)
     package func end(_ tuple: ConnectionTuple, of tenant: String) -> Bool {
         collectConnections()
-        let routers = topology.routers.keys.filter { $0.tenant == tenant }.map(Tag.router)
-        let bridges = topology.bridges.keys.filter { $0.tenant == tenant }.map(Tag.bridge)
+        let routers = Set(topology.routers.keys.filter { $0.tenant == tenant }.map(Tag.router))
+        let devices = routers.union(topology.bridges.keys.filter { $0.tenant == tenant }.map(Tag.bridge))
         var forms: Set = [tuple, tuple.reversed]
-        var unseen = Array(forms)
         var endings: Set<Ending> = []
-        while let form = unseen.popLast() {
-            for zone in routers {
-                guard let match = state.translation(form, zone: zone) else { continue }
-                endings.formUnion([match.original, match.reply].map { Ending($0, in: zone) })
-                unseen += [match.original, match.reply].flatMap { [$0, $0.reversed] }.filter {
-                    forms.insert($0).inserted
-                }
+        var isGrowing = true
+        while isGrowing {
+            let rows = state.translations(limit: .max) { [forms] in
+                routers.contains($0.zone) && (forms.contains($0.original) || forms.contains($0.reply))
             }
-            for zone in routers + bridges where state.connection(form, zone: zone, flags: 0) != nil {
-                endings.insert(Ending(form, in: zone))
+            let count = forms.count
+            for row in rows {
+                endings.formUnion([row.original, row.reply].map { Ending($0, in: row.zone) })
+                forms.formUnion([row.original, row.reply].flatMap { [$0, $0.reversed] })
             }
+            isGrowing = forms.count > count
         }
-        collector?.end(endings, in: fabric, now: monotonicNanoseconds())
+        let rows = state.connections(limit: .max) { [forms] in devices.contains($0.zone) && forms.contains($0.tuple) }
+        endings.formUnion(rows.map { Ending($0.tuple, in: $0.zone) })
+        collector.end(endings, in: fabric, now: monotonicNanoseconds())
         stateChanged(state.end(endings, now: monotonicNanoseconds()))
         return !endings.isEmpty
     }

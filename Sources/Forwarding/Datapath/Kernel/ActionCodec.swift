@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import Netlink
+import Synchronization
 import Wire
 
 /// Translates actions to `OVS_ACTION_ATTR_*`.
@@ -138,7 +139,6 @@ enum ActionCodec {
         let nest = out.beginNest(Number.track)
         let zone: UInt16
         switch step {
-        case .follow(let own): zone = own
         case .lookUp(let pass):
             zone = pass.zone
             if pass.kind == .reply { out.flag(Conntrack.nat) }
@@ -160,8 +160,10 @@ enum ActionCodec {
         if label.isClient { out.attribute(Conntrack.labels, (ConntrackEncoding.labels(label), UInt64.max, UInt64.max)) }
         // Listeners on the host get no events for tenants' connections.
         out.attribute(Conntrack.eventMask, UInt32(0))
-        TimeoutPolicy(label, isTCP: commit.isTCP).name(commit.family).utf8CString.withUnsafeBytes {
-            out.attribute(Conntrack.timeout, bytes: $0)
+        if TimeoutPolicy.areSupported.load(ordering: .relaxed) {
+            TimeoutPolicy(label, isTCP: commit.isTCP).name(commit.family).utf8CString.withUnsafeBytes {
+                out.attribute(Conntrack.timeout, bytes: $0)
+            }
         }
         if commit.nat == .none { return }
         let nest = out.beginNest(Conntrack.nat)

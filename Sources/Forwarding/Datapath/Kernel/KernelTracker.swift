@@ -12,21 +12,43 @@ final class KernelTracker: ConnectionTracker {
     let hasZones: Bool
     /// For single entries. A sweep has a socket of its own, so that packet threads don't wait for it.
     private let table: Mutex<ConntrackNetlink>
+    private let hostTimeouts = Mutex(ConntrackTimeouts.ofHost())
 
     private typealias Encoding = ConntrackEncoding
-    /// The timeout of a loaded entry. A packet replaces it by the host's, which shows the next sweep that the entry was used.
-    private static let loadedSeconds: UInt32 = 1_000_000
+    /// The timeout of a parked entry, counted from its last packet. Linux's limit is 24 days, and no ordinary timeout comes
+    /// near half of that.
+    private static let parkedSeconds: UInt32 = 2_000_000
 
     init() throws {
         let table = try ConntrackNetlink()
         hasZones = try table.hasZones()
-        for family in [AddressFamily.ipv4, .ipv6] {
-            for policy in TimeoutPolicy.allCases {
-                try table.setTimeouts(
-                    policy.name(family), family, ipProtocol: policy.ipProtocol, seconds: policy.seconds)
+        do {
+            for family in [AddressFamily.ipv4, .ipv6] {
+                for policy in TimeoutPolicy.allCases {
+                    try table.setTimeouts(
+                        policy.name(family), family, ipProtocol: policy.ipProtocol, seconds: policy.timeouts.seconds)
+                }
             }
+        } catch let error as SystemError where error.code == EINVAL {
+            // nfnetlink's answer for an unknown subsystem. Parking then keeps entries beyond the host's timeouts.
+            TimeoutPolicy.areSupported.store(false, ordering: .relaxed)
         }
         self.table = Mutex(table)
+        Self.enlargeDefaultTable()
+    }
+
+    /// A connection between two local ports takes two entries, so Linux's default would hold fewer connections than on a plain
+    /// router. A size that somebody has set stays. Only the host's own network namespace can change it.
+    private static func enlargeDefaultTable() {
+        // A full table then takes about a twentieth of the memory.
+        let wanted = min(1 << 20, sysconf(Int32(_SC_PHYS_PAGES)) * sysconf(Int32(_SC_PAGESIZE)) / 8192)
+        guard case let limit = number("max"), limit == number("buckets"), limit > 0, limit <= 1 << 18, limit < wanted
+        else { return }
+        for name in ["max", "buckets"] { setSysctl("net/netfilter/nf_conntrack_\(name)", String(wanted)) }
+    }
+
+    private static func number(_ name: String) -> Int {
+        sysctlValue("net/netfilter/nf_conntrack_\(name)").flatMap(Int.init) ?? 0
     }
 
     /// Also removes all entries. The kernel keeps policies while it still frees flows. Unused policies do nothing, and end with the next boot.
@@ -41,31 +63,26 @@ final class KernelTracker: ConnectionTracker {
     }
 
     var occupancy: (count: Int, limit: Int) {
-        func number(_ name: String) -> Int { sysctlValue("net/netfilter/nf_conntrack_\(name)").flatMap(Int.init) ?? 0 }
-        let limit = number("max")
-        return (number("count"), limit > 0 ? limit : .max)
+        let limit = Self.number("max")
+        return (Self.number("count"), limit > 0 ? limit : .max)
     }
 
     func find(_ tuple: ConnectionTuple, in zone: UInt16, now: UInt64) -> DatapathConnection? {
         let entry = DroppedErrors.attempt("a new connection may lose a packet") {
             try table.withLock { try $0.find(tuple, zone: zone) }
         }
-        return entry?.flatMap { Self.connection($0, now) }
+        return entry?.flatMap { connection($0, now) }
     }
 
     func sweep(_ scope: TrackerSweep, now: UInt64, _ body: (DatapathConnection) -> Void) throws {
-        guard occupancy.count > 0 else { return }
+        hostTimeouts.withLock { $0 = ConntrackTimeouts.ofHost() }
         let flags = scope == .active ? Encoding.client | Encoding.dns | Encoding.idle : 0
         try ConntrackNetlink().walk(mark: Encoding.ownMark | flags & Encoding.client, mask: Encoding.ownMask | flags) {
             entry in
-            guard let connection = Self.connection(entry, now) else { return }
-            guard connection.label.isClient else { return body(connection) }
-            if now > connection.used + UInt64(connection.label.seconds(in: connection.phase) + 1) * 1_000_000_000 {
-                return remove(connection)
-            }
-            if entry.mark & Encoding.loaded != 0, Self.idleSeconds(ofLoaded: entry) == nil {
-                update(connection, seconds: Self.loadedSeconds)
-            } else if entry.mark & Encoding.idle == 0, connection.isIdle(now: now) {
+            guard let connection = connection(entry, now) else { return }
+            if connection.label.isClient, !connection.label.isDNS, entry.mark & Encoding.idle == 0,
+                connection.isIdle(now: now)
+            {
                 update(connection, flags: Encoding.idle)
             }
             body(connection)
@@ -76,16 +93,25 @@ final class KernelTracker: ConnectionTracker {
         var entry = TrackedConnection()
         (entry.zone, entry.labels) = (connection.zone, Encoding.labels(connection.label))
         entry.mark = Encoding.mark(connection.label) | Encoding.loaded
-        entry.secondsLeft = Self.loadedSeconds - UInt32((now - min(now, connection.used)) / 1_000_000_000)
-        entry.tcpState = TimeoutPolicy.tcpPhases.firstIndex(of: connection.phase).map { UInt8($0 + 1) } ?? 0
-        entry.isAnswered = connection.phase != .synSent && connection.phase != .unanswered
-        let isAdded = DroppedErrors.attempt("a connection stays on the slow path") {
+        entry.secondsLeft = Self.secondsLeft(ofParked: connection, now)
+        entry.tcpState = Self.tcpState(of: connection) ?? 0
+        entry.isAnswered = connection.phase.isAnswered
+        let isAdded = DroppedErrors.attempt("a connection is missing from conntrack") {
             do {
                 try table.withLock { try $0.add(connection.tuple, translatedTo: connection.translated, entry) }
                 return true
             } catch let error as SystemError where error.code == EEXIST { return false }
         }
         return isAdded == true
+    }
+
+    func park(_ connection: DatapathConnection, now: UInt64) {
+        update(connection, seconds: Self.secondsLeft(ofParked: connection, now))
+    }
+
+    func update(_ connection: DatapathConnection) {
+        let flags = connection.label.isReservation ? TrackingLabel.reservationPeer : 0
+        update(connection, flags: flags, tcpState: Self.tcpState(of: connection))
     }
 
     func remove(_ connection: DatapathConnection) {
@@ -97,34 +123,47 @@ final class KernelTracker: ConnectionTracker {
     /// Does nothing: the next node finds the table.
     func retire() {}
 
-    private func update(_ connection: DatapathConnection, flags: UInt32 = 0, seconds: UInt32? = nil) {
-        DroppedErrors.unlessGone("an idle connection is treated as active") {
+    private func update(
+        _ connection: DatapathConnection, flags: UInt32 = 0, seconds: UInt32? = nil, tcpState: UInt8? = nil
+    ) {
+        DroppedErrors.unlessGone("a conntrack entry isn't updated") {
             try table.withLock {
-                try $0.update(connection.tuple, zone: connection.zone, addingMark: flags, seconds: seconds)
+                try $0.update(
+                    connection.tuple, zone: connection.zone, addingMark: flags, seconds: seconds, tcpState: tcpState)
             }
         }
     }
 
-    /// `nil` if a packet has passed since the last sweep.
-    private static func idleSeconds(ofLoaded entry: TrackedConnection) -> UInt32? {
-        (loadedSeconds - 86_400...loadedSeconds).contains(entry.secondsLeft) ? loadedSeconds - entry.secondsLeft : nil
+    private static func tcpState(of connection: DatapathConnection) -> UInt8? {
+        ConntrackTimeouts.tcpPhases.firstIndex(of: connection.phase).map { UInt8($0 + 1) }
     }
 
-    private static func connection(_ entry: TrackedConnection, _ now: UInt64) -> DatapathConnection? {
+    private static func secondsLeft(ofParked connection: DatapathConnection, _ now: UInt64) -> UInt32 {
+        parkedSeconds - UInt32(min((now - min(now, connection.used)) / 1_000_000_000, UInt64(parkedSeconds / 2 - 1)))
+    }
+
+    private func connection(_ entry: TrackedConnection, _ now: UInt64) -> DatapathConnection? {
         guard let tuple = entry.original.whole, let reply = entry.reply.whole,
             let label = Encoding.label(mark: entry.mark, labels: entry.labels)
         else { return nil }
         var connection = DatapathConnection(zone: entry.zone, tuple, translated: reply.reversed, label, used: now)
-        if tuple.ipProtocol == IPProtocol.tcp {
-            guard TimeoutPolicy.tcpPhases.indices.contains(Int(entry.tcpState) - 1) else { return nil }
-            connection.phase = TimeoutPolicy.tcpPhases[Int(entry.tcpState) - 1]
+        let isTCP = tuple.ipProtocol == IPProtocol.tcp
+        if isTCP {
+            guard ConntrackTimeouts.tcpPhases.indices.contains(Int(entry.tcpState) - 1) else { return nil }
+            connection.phase = ConntrackTimeouts.tcpPhases[Int(entry.tcpState) - 1]
+        } else if !entry.isAnswered {
+            connection.phase = .unanswered
         }
-        let timeout = label.seconds(in: connection.phase)
-        if connection.phase == .answered, !entry.isAnswered { connection.phase = .unanswered }
-        let idle =
-            entry.mark & Encoding.loaded == 0
-            ? timeout - min(timeout, entry.secondsLeft) : idleSeconds(ofLoaded: entry) ?? 0
-        connection.used -= min(now, UInt64(idle) * 1_000_000_000)
+        var timeout = Self.parkedSeconds
+        if entry.secondsLeft <= Self.parkedSeconds / 2 {
+            let hasPolicy = entry.mark & Encoding.loaded == 0 && TimeoutPolicy.areSupported.load(ordering: .relaxed)
+            let timeouts =
+                hasPolicy
+                ? TimeoutPolicy(label, isTCP: isTCP).timeouts : hostTimeouts.withLock { isTCP ? $0.tcp : $0.udp }
+            timeout = timeouts.current(tcpState: entry.tcpState, secondsLeft: entry.secondsLeft)
+            connection.timeoutSeconds = timeout
+        }
+        connection.used -= min(now, UInt64(timeout - min(timeout, entry.secondsLeft)) * 1_000_000_000)
         return connection
     }
 }

@@ -13,9 +13,12 @@ struct TrackerEntry {
     /// The sides that sent a FIN, or the one that sent the reset: bit 0 the client, bit 1 the server.
     var enders: UInt8 = 0
 
-    func isAlive(_ now: UInt64) -> Bool {
-        used != 0 && now < used &+ UInt64(label.seconds(in: isUnconfirmed ? .closing : phase)) &* 1_000_000_000
-    }
+    /// See ``ConnectionTracker/park(_:now:)``.
+    var isParked = false
+
+    var timeoutSeconds: UInt32 { isParked ? .max : label.seconds(in: isUnconfirmed ? .synSent : phase) }
+
+    func isAlive(_ now: UInt64) -> Bool { used != 0 && now < used &+ UInt64(timeoutSeconds) &* 1_000_000_000 }
 
     /// Returns whether the packet fits the connection.
     mutating func follow(_ flags: UInt16, isReply: Bool, now: UInt64) -> Bool {
@@ -30,7 +33,7 @@ struct TrackerEntry {
             return false
         }
         if isReply { isUnconfirmed = false }
-        used = now
+        (used, isParked) = (now, false)
         return true
     }
 

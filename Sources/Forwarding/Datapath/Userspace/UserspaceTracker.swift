@@ -30,16 +30,19 @@ package final class UserspaceTracker: ConnectionTracker {
     /// So many that growing or sweeping one holds packets up for less than a millisecond.
     private let shards = (0...UInt8.max).map { _ in Shard() }
     private let seed: UInt64
+    private let limit: Int
     private let isRetired = Atomic(false)
     private static let portAttempts: UInt64 = 128
 
     /// - Parameter seed: a secret, so that nobody can choose tuples that collide.
-    package init(seed: UInt64 = .random(in: .min ... .max)) { self.seed = seed }
+    package init(seed: UInt64 = .random(in: .min ... .max), limit: Int? = nil) {
+        (self.seed, self.limit) = (seed, limit ?? UserspaceLimits.connections)
+    }
 
     package var hasZones: Bool { true }
 
     package var occupancy: (count: Int, limit: Int) {
-        (shards.reduce(0) { $0 + $1.table.withLock { $0.entries.count } }, UserspaceLimits.connections)
+        (shards.reduce(0) { $0 + $1.table.withLock { $0.entries.count } }, limit)
     }
 
     // MARK: - Packets
@@ -50,14 +53,10 @@ package final class UserspaceTracker: ConnectionTracker {
     package func apply(_ step: TrackingStep, to key: inout FlowKey, now: UInt64) -> ConnectionTuple? {
         let (tuple, flags) = (key.tuple, key.tcpFlags)
         switch step {
-        case .follow(let zone):
-            _ = match(tuple, zone) { $0.follow(flags, isReply: $1, now: now) }
-            return tuple
         case .lookUp(let pass):
             let found = match(tuple, pass.zone) { entry, isReply in
-                // A SYN by another host is a collision. It must not replace a connection that is only half closed.
-                let collides =
-                    pass.kind == .published && flags & TCPFlags.syn != 0 && entry.label.peer != UInt32(pass.entryHost)
+                // Another owner's packet must not change the entry, not even if that is half closed.
+                let collides = pass.kind.isRequest && !entry.label.isClient && entry.label.claimant != pass.claimant
                 return collides && !entry.phase.hasEnded
                     ? entry.isAlive(now) : entry.follow(flags, isReply: isReply, now: now)
             }
@@ -140,7 +139,7 @@ package final class UserspaceTracker: ConnectionTracker {
         let (old, hasRoom) = withTable(tuple, zone) { table, key in
             // The old key may have the other direction.
             let old = table.entries.index(forKey: key).map { table.entries.remove(at: $0) }.map(Self.connection)
-            guard table.entries.count < UserspaceLimits.connections / shards.count else { return (old, false) }
+            guard table.entries.count < max(64, limit / shards.count) else { return (old, false) }
             table.entries[key] = entry
             return (old, true)
         }
@@ -189,9 +188,20 @@ package final class UserspaceTracker: ConnectionTracker {
         guard find(tuple, in: zone, now: now) == nil, find(translated.reversed, in: zone, now: now) == nil else {
             return false
         }
-        return insert(
-            TrackerEntry(label: connection.label, phase: connection.phase, used: connection.used), tuple, translated,
-            zone)
+        let entry = TrackerEntry(
+            label: connection.label, phase: connection.phase, used: max(1, connection.used), isParked: true)
+        return insert(entry, tuple, translated, zone)
+    }
+
+    package func park(_ connection: DatapathConnection, now: UInt64) {
+        withTable(connection.tuple, connection.zone) { $0.entries[$1]?.isParked = true }
+    }
+
+    package func update(_ connection: DatapathConnection) {
+        withTable(connection.tuple, connection.zone) { table, key in
+            table.entries[key]?.phase = connection.phase
+            if connection.label.isReservation { table.entries[key]?.label.peer = connection.label.peer }
+        }
     }
 
     package func remove(_ connection: DatapathConnection) {
@@ -204,7 +214,7 @@ package final class UserspaceTracker: ConnectionTracker {
     private static func connection(_ key: Key, _ entry: TrackerEntry) -> DatapathConnection {
         var connection = DatapathConnection(
             zone: key.zone, key.tuple, translated: entry.translated ?? key.tuple, entry.label, used: entry.used)
-        connection.phase = entry.phase
+        (connection.phase, connection.timeoutSeconds) = (entry.phase, entry.timeoutSeconds)
         return connection
     }
 }

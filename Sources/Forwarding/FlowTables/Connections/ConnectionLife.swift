@@ -7,24 +7,40 @@ public struct ConnectionLifetimes: Sendable, Equatable {
     private static let second: UInt64 = 1_000_000_000
 
     /// TCP until the handshake is complete.
-    package var tcpOpening = 60 * second
-    /// Open TCP connections. Longer than the two hours after which hosts send keep-alives (RFC 9293 section 3.8.4).
-    package var tcpEstablished = 8000 * second
-    /// TCP after a FIN of both sides, or after a reset of an open connection. After a FIN of one side the time is four times as
-    /// long, because the other side may still send (RFC 5382 section 5 requires at least four minutes).
+    package var tcpOpening = nanoseconds(.synSent)
+    package var tcpEstablished = nanoseconds(.open)
+    /// TCP after a FIN of one side. The other side may still send.
+    package var tcpHalfClosed = nanoseconds(.closing)
+    /// TCP after a FIN of both sides, or after a reset of an open connection.
     package var tcpClosing = 60 * second
     /// TCP that was reset before it was open.
     package var tcpClosed = 10 * second
     /// UDP and others without an answer.
-    package var unanswered = 30 * second
+    package var unanswered = nanoseconds(.unanswered)
     /// UDP with an answer (RFC 4787 section 4.3 requires at least two minutes).
-    package var udp = 180 * second
+    package var udp = nanoseconds(.answered)
+    /// A DNS query with an answer.
+    package var dns = UInt64(TrackingLabel.dnsSeconds) * second
     /// ICMP queries with an answer.
     package var icmp = 30 * second
     /// Other protocols with an answer.
     package var other = 600 * second
 
     package init() {}
+
+    private static func nanoseconds(_ phase: TrackingPhase) -> UInt64 { UInt64(phase.seconds) * second }
+
+    /// The idle timeout of a datapath's entry.
+    package func nanoseconds(in phase: TrackingPhase, isDNS: Bool) -> UInt64 {
+        switch phase {
+        case .synSent, .synReceived: tcpOpening
+        case .open: tcpEstablished
+        case .closing: tcpHalfClosed
+        case .closed, .reset: Self.nanoseconds(phase)
+        case .unanswered: isDNS ? dns : unanswered
+        case .answered: isDNS ? dns : udp
+        }
+    }
 
     /// Lifetimes from a tenant's settings, with the defaults above for the rest.
     package init(_ settings: TenantSettings) {
@@ -33,7 +49,8 @@ public struct ConnectionLifetimes: Sendable, Equatable {
             switch lifetime {
             case .tcpOpening: tcpOpening = value
             case .tcpEstablished: tcpEstablished = value
-            case .tcpClosing: tcpClosing = value
+            // RFC 5382 section 5 requires four times the default for a half-closed connection.
+            case .tcpClosing: (tcpClosing, tcpHalfClosed) = (value, 4 * value)
             case .tcpClosed: tcpClosed = value
             case .unanswered: unanswered = value
             case .udp: udp = value
@@ -80,6 +97,7 @@ public struct ConnectionLife: Sendable {
     package var isAnswered = false
     /// Whether another host reported the last packet. Reports are rare, so this host holds the connection a quarter longer.
     package var isReportedByOtherHost = false
+    var isDNS = false
     /// Whether it is in ``TableDigest/fading``.
     var isFading = false
     /// Time of the last packet, nanoseconds of the caller's clock.
@@ -90,8 +108,8 @@ public struct ConnectionLife: Sendable {
     /// The last use that was sent or received. Unlike ``used``, it is nearly the same on all hosts.
     package var replicatedUse: UInt64
 
-    init(_ ipProtocol: UInt8, _ flags: UInt8, _ now: UInt64) {
-        self.ipProtocol = ipProtocol
+    init(_ tuple: ConnectionTuple, _ flags: UInt8, _ now: UInt64) {
+        (ipProtocol, isDNS) = (tuple.ipProtocol, tuple.destinationPort == DNSQuery.port)
         self.flags = (flags, 0)
         (used, created, lastNotified, replicatedUse) = (now, now, now, now)
     }
@@ -164,8 +182,8 @@ public struct ConnectionLife: Sendable {
     }
 
     /// State that another host replicated.
-    init(_ ipProtocol: UInt8, milestones: UInt8, used: UInt64) {
-        self.ipProtocol = ipProtocol
+    init(_ tuple: ConnectionTuple, milestones: UInt8, used: UInt64) {
+        (ipProtocol, isDNS) = (tuple.ipProtocol, tuple.destinationPort == DNSQuery.port)
         flags = (Self.forwardFlags(milestones), milestones >> 1 & ConnectionFlags.ends)
         isAnswered = milestones & 0x10 != 0
         isReportedByOtherHost = true
@@ -227,7 +245,8 @@ extension ConnectionLife {
     func givesWay(to other: ConnectionLife, _ otherStamp: RowStamp, from stamp: RowStamp) -> Bool? {
         switch (isShared, other.isShared) {
         case (false, false): other.used >= used
-        case (false, true): otherStamp > stamp || other.used > used
+        // Ages are rounded, so a connection's last packet may seem later than the SYN that followed it.
+        case (false, true): otherStamp > stamp || other.used > used && !other.isFinished
         case (true, false): otherStamp > stamp && other.used >= used
         case (true, true): otherStamp == stamp ? nil : otherStamp > stamp
         }
@@ -264,12 +283,12 @@ extension ConnectionLifetimes {
         switch life.phase {
         case .opening: tcpOpening
         case .open: tcpEstablished
-        case .closing: life.isClosedByBoth ? tcpClosing : 4 * tcpClosing
+        case .closing: life.isClosedByBoth ? tcpClosing : tcpHalfClosed
         case .closed: life.isAnswered && life.isConfirmed ? max(tcpClosed, tcpClosing) : tcpClosed
         case .unanswered: unanswered
         case .answered:
             switch life.ipProtocol {
-            case IPProtocol.udp: udp
+            case IPProtocol.udp: life.isDNS ? min(dns, udp) : udp
             case IPProtocol.icmp, IPProtocol.icmpv6: icmp
             default: other
             }

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import Wire
 
-/// Port and tenant that a connection is counted to: the port where its first packet arrived, and that port's tenant.
+/// The port and tenant that a connection counts against: see ``Fabric/owner(of:serving:)``.
 public struct ConnectionOwner: Sendable, Hashable {
     package var port: Tag
     package var tenant: Tag
@@ -10,9 +10,12 @@ public struct ConnectionOwner: Sendable, Hashable {
         self.port = port
         self.tenant = tenant
     }
+
+    /// The owner of connections that arrive by another tenant's uplink. No quota for ports applies to them.
+    package init(tenant: Tag) { self.init(port: tenant, tenant: tenant) }
 }
 
-/// Maximum number of connections for a port and for a tenant.
+/// Maximum number of connections for a port and for a tenant; `.max`: not set.
 public struct ConnectionBounds: Sendable, Equatable {
     package var perPort: Int
     package var perTenant: Int
@@ -21,10 +24,27 @@ public struct ConnectionBounds: Sendable, Equatable {
         self.perPort = perPort
         self.perTenant = perTenant
     }
+
+    package static let none = ConnectionBounds(perPort: .max, perTenant: .max)
 }
 
-/// Counts connections by owner and enforces limits. One machine's flood can't use up its tenant's share, and one tenant can't use
-/// up the table.
+/// The connections of a port and of its tenant.
+package struct ConnectionUsage: Sendable, Equatable {
+    package var ofPort = 0
+    package var ofTenant = 0
+
+    package init(ofPort: Int = 0, ofTenant: Int = 0) { (self.ofPort, self.ofTenant) = (ofPort, ofTenant) }
+}
+
+/// The limit that a new connection would exceed.
+package enum QuotaExcess: Sendable {
+    case port, tenant, table
+}
+
+/// Counts connections by owner and enforces limits.
+///
+/// Quotas that an operator has set always apply. The last eighth of the table is reserved for tenants with less than an equal
+/// share, and the default quotas apply only there.
 struct ConnectionQuota: Sendable {
     /// Place of connections without an owner: those that other hosts reported, or that devices made.
     static let nobody: UInt32 = .max
@@ -47,9 +67,10 @@ struct ConnectionQuota: Sendable {
     private var activeTenants = 0
     /// Owner of the last connection. Connections come in bursts, so the next one probably has the same.
     private var last: UInt32 = ConnectionQuota.nobody
-    /// Limits of tenants without limits of their own.
-    var standard: ConnectionBounds
+    let standard: ConnectionBounds
     var bounds: [Tag: ConnectionBounds] = [:]
+    /// The rows of each tenant at the last census, including those of other hosts. Empty while the table has room.
+    var census: [Tag: Int] = [:]
     /// Number of refused connections by tenant.
     private(set) var refused: [Tag: UInt64] = [:]
 
@@ -61,25 +82,43 @@ struct ConnectionQuota: Sendable {
     ///   - total: number of connections of all owners.
     ///   - limit: maximum of `total`.
     mutating func take(_ owner: ConnectionOwner?, total: Int, limit: Int) -> UInt32? {
-        guard total < limit else { return refuse(owner) }
-        guard let owner else { return ConnectionQuota.nobody }
+        guard let owner else { return total < limit ? ConnectionQuota.nobody : nil }
+        if !bounds.isEmpty || total >= limit - limit / 8, excess(of: owner, total: total, limit: limit) != nil {
+            refuse(owner)
+            return nil
+        }
         let place = place(of: owner)
         let tenant = Int(entries[Int(place)].tenant)
-        let bounds = bounds.isEmpty ? standard : bounds[owner.tenant] ?? standard
-        // The last eighth of the table is for tenants with less than an equal share. One more tenant is assumed, which may still
-        // come.
-        let isScarce = total >= limit - limit / 8
-        guard tenants[tenant].count < bounds.perTenant, entries[Int(place)].count < bounds.perPort,
-            !isScarce || tenants[tenant].count < limit / (activeTenants + 1)
-        else {
-            if entries[Int(place)].count == 0 { forget(place) }
-            return refuse(owner)
-        }
         entries[Int(place)].count += 1
         if tenants[tenant].count == 0 { activeTenants += 1 }
         tenants[tenant].count += 1
         return place
     }
+
+    /// - Parameter entries: the owner's connections in the datapath, which count against the same quotas.
+    func excess(of owner: ConnectionOwner, total: Int, limit: Int, entries: ConnectionUsage = ConnectionUsage())
+        -> QuotaExcess?
+    {
+        let (bounds, rows) = (bounds[owner.tenant] ?? .none, usage(of: owner))
+        if rows.ofTenant + entries.ofTenant >= bounds.perTenant { return .tenant }
+        if owner.port != owner.tenant, rows.ofPort + entries.ofPort >= bounds.perPort { return .port }
+        guard total >= limit - limit / 8 else { return nil }
+        // One more tenant is assumed, which may still come.
+        let share = limit / (max(activeTenants, census.count) + 1)
+        let isOver =
+            total >= limit || max(rows.ofTenant, census[owner.tenant] ?? 0) >= share
+            || bounds.perTenant == .max && rows.ofTenant >= standard.perTenant
+            || bounds.perPort == .max && owner.port != owner.tenant && rows.ofPort >= standard.perPort
+        return isOver ? .table : nil
+    }
+
+    func usage(of owner: ConnectionOwner) -> ConnectionUsage {
+        ConnectionUsage(
+            ofPort: index[owner].map { entries[Int($0)].count } ?? 0,
+            ofTenant: placeOfTenant[owner.tenant].map { tenants[Int($0)].count } ?? 0)
+    }
+
+    func owner(at place: UInt32) -> ConnectionOwner? { place == Self.nobody ? nil : entries[Int(place)].owner }
 
     /// Place of an owner, which is created if it doesn't exist.
     private mutating func place(of owner: ConnectionOwner) -> UInt32 {
@@ -116,10 +155,7 @@ struct ConnectionQuota: Sendable {
         if last == place { last = ConnectionQuota.nobody }
     }
 
-    private mutating func refuse(_ owner: ConnectionOwner?) -> UInt32? {
-        if let owner { refused[owner.tenant, default: 0] &+= 1 }
-        return nil
-    }
+    mutating func refuse(_ owner: ConnectionOwner) { refused[owner.tenant, default: 0] &+= 1 }
 
     mutating func give(back place: UInt32) {
         guard place != ConnectionQuota.nobody else { return }
@@ -128,14 +164,6 @@ struct ConnectionQuota: Sendable {
         if tenants[tenant].count == 0 { activeTenants -= 1 }
         entries[Int(place)].count -= 1
         if entries[Int(place)].count == 0 { forget(place) }
-    }
-
-    /// Whether a port or its tenant has used half of its limit.
-    func isCrowded(_ owner: ConnectionOwner) -> Bool {
-        let bounds = bounds[owner.tenant] ?? standard
-        let ofPort = index[owner].map { entries[Int($0)].count } ?? 0
-        let ofTenant = placeOfTenant[owner.tenant].map { tenants[Int($0)].count } ?? 0
-        return ofPort >= bounds.perPort / 2 || ofTenant >= bounds.perTenant / 2
     }
 
     var counts: [Tag: Int] {

@@ -16,8 +16,17 @@ package protocol ConnectionRecord: Sendable {
     var isTaken: Bool { get }
     /// Whether it has expired here, and only keeps its port from other connections.
     var isReserved: Bool { get }
+    /// Place in ``ConnectionQuota`` that it is counted at.
+    var owner: UInt32 { get }
     /// Hash of its tuples, the same on all hosts.
     var tuplesHash: UInt64 { get }
+}
+
+extension ConnectionRecord {
+    /// Whether a row is a version of this connection, or of a later one on the same ports.
+    func isFollowed(by stamp: RowStamp, used: UInt64) -> Bool {
+        stamp == self.stamp || stamp > self.stamp && used >= life.used
+    }
 }
 
 /// Result of noting a packet in a table of connections.
@@ -37,8 +46,8 @@ package struct ConnectionRecords<Record: ConnectionRecord>: ~Copyable {
     typealias Slot = UnsafeMutablePointer<Record>
 
     var slab = Slab<Record>()
-    var quota = ConnectionQuota(ConnectionBounds(perPort: .max, perTenant: .max))
-    private let limit: Int
+    var quota: ConnectionQuota
+    package let limit: Int
     /// Place where the last round of expiry ended.
     private var cursor: Int32 = 0
     /// Place of the connection that was noted or merged last.
@@ -54,7 +63,8 @@ package struct ConnectionRecords<Record: ConnectionRecord>: ~Copyable {
     /// Sums of the connections that all hosts share.
     package internal(set) var digest = TableDigest()
 
-    init(limit: Int) { self.limit = limit }
+    /// - Parameter standard: the default quotas.
+    init(limit: Int, standard: ConnectionBounds) { (self.limit, quota) = (limit, ConnectionQuota(standard)) }
 
     @inline(__always)
     subscript(_ place: Int32) -> Slot { slab[place] }
@@ -77,13 +87,38 @@ package struct ConnectionRecords<Record: ConnectionRecord>: ~Copyable {
         return nil
     }
 
-    /// Whether a port or its tenant has used half of its limit.
-    package func isCrowded(_ owner: ConnectionOwner) -> Bool { quota.isCrowded(owner) }
+    /// Counts a connection that a datapath would have tracked.
+    package mutating func countRefusal(of owner: ConnectionOwner) {
+        refused &+= 1
+        quota.refuse(owner)
+    }
 
-    /// Sets the limits for ports and tenants. Existing connections stay.
-    package mutating func setBounds(_ standard: ConnectionBounds, byTenant: [Tag: ConnectionBounds]) {
-        quota.standard = standard
-        quota.bounds = byTenant
+    /// See ``ConnectionQuota/excess(of:total:limit:entries:)``.
+    package func excess(of owner: ConnectionOwner, total: Int, entries: ConnectionUsage) -> QuotaExcess? {
+        quota.excess(of: owner, total: total, limit: limit, entries: entries)
+    }
+
+    package func usage(of owner: ConnectionOwner) -> ConnectionUsage { quota.usage(of: owner) }
+
+    /// The quotas that operators have set, by tenant. Existing connections stay.
+    package var bounds: [Tag: ConnectionBounds] {
+        get { quota.bounds }
+        set { quota.bounds = newValue }
+    }
+
+    package mutating func setCensus(_ counts: [Tag: Int]) { quota.census = counts }
+
+    package func hasRow(at place: Int32, stamp: RowStamp) -> Bool {
+        place < slab.end && slab[place].pointee.isTaken && slab[place].pointee.stamp == stamp
+    }
+
+    /// Visits the rows in `count` places, with their owners and those that only reserve a port. Returns the place to continue at.
+    package func visitOwned(from place: Int32, looking count: Int32, _ body: (Int32, Record, ConnectionOwner?) -> Void)
+        -> Int32?
+    {
+        let (places, next) = places(from: place, looking: count) { _ in true }
+        for place in places { body(place, slab[place].pointee, quota.owner(at: slab[place].pointee.owner)) }
+        return next
     }
 
     /// Number of connections, and of refused ones, by tenant.
@@ -99,6 +134,19 @@ package struct ConnectionRecords<Record: ConnectionRecord>: ~Copyable {
         slot.initialize(to: record)
         if record.life.isShared { digest.add(record, now) }
         return slot
+    }
+
+    /// Gives a connection a new stamp at a SYN. Its client may have closed it and reconnected before any flow has
+    /// reported the end, which must not end the new connection. Its state stays, in case the SYN is a late or forged one.
+    mutating func renew(_ slot: Slot, for flags: UInt8, now: UInt64) -> Bool {
+        guard slot.pointee.life.ipProtocol == IPProtocol.tcp, flags & 0x16 == ConnectionFlags.syn,
+            now > slot.pointee.life.created
+        else { return false }
+        digest.remove(slot.pointee, now)
+        (slot.pointee.life.created, slot.pointee.life.used, slot.pointee.life.isReportedByOtherHost) = (now, now, false)
+        slot.pointee.stamp = stamps.next(after: slot.pointee.stamp, now: now)
+        digest.add(slot.pointee, now)
+        return true
     }
 
     /// Notes a packet of a known connection. Returns whether other hosts should be notified.
@@ -168,6 +216,20 @@ package struct ConnectionRecords<Record: ConnectionRecord>: ~Copyable {
         let slot = slab[last]
         slot.pointee.life.replicatedUse = slot.pointee.life.used
         slot.pointee.entry = append(last, slot.pointee.life.isShared)
+    }
+
+    /// Announces the unanswered connections in `count` places. Returns the place to continue at.
+    package mutating func announceUnanswered(from place: Int32, looking count: Int32, _ append: (Int32) -> UInt64?)
+        -> Int32?
+    {
+        let (places, next) = places(from: place, looking: count) {
+            !$0.life.isShared && !$0.isReserved
+        }
+        for place in places {
+            guard let entry = append(place) else { return nil }
+            slab[place].pointee.entry = entry
+        }
+        return next
     }
 
     /// The connection at a place, if `entry` is still the one that last announced it.

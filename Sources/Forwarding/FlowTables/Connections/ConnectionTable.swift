@@ -15,7 +15,7 @@ package struct ConnectionTable: ~Copyable {
         package var stamp: RowStamp
         package var entry: UInt64 = 0
         /// Place in ``ConnectionQuota`` that it is counted at.
-        var owner: UInt32
+        package var owner: UInt32
         /// Whether ``ConnectionTable/pairs`` counts it, so that later fragments between the two addresses are let through.
         var countsForPair = false
         package var isTaken = true
@@ -35,9 +35,9 @@ package struct ConnectionTable: ~Copyable {
     /// An empty table.
     ///
     /// - Parameter seed: a secret of this process.
-    package init(seed: UInt64, limit: Int) {
+    package init(seed: UInt64, limit: Int, standard: ConnectionBounds = .none) {
         self.seed = seed
-        records = ConnectionRecords(limit: limit)
+        records = ConnectionRecords(limit: limit, standard: standard)
     }
 
     package var count: Int { index.count }
@@ -104,12 +104,13 @@ package struct ConnectionTable: ~Copyable {
             if now >= records.expiry(slot.pointee) || slot.pointee.life.isOver(for: flags) {
                 records.digest.remove(slot.pointee, now)
                 slot.pointee.tuple = tuple
-                slot.pointee.life = ConnectionLife(tuple.ipProtocol, flags, now)
+                slot.pointee.life = ConnectionLife(tuple, flags, now)
                 slot.pointee.stamp = records.stamps.next(after: slot.pointee.stamp, isBeginning: isBeginning, now: now)
                 records.digest.add(slot.pointee, now)
                 countPair(slot)
                 return .new
             }
+            if slot.pointee.tuple == tuple, records.renew(slot, for: flags, now: now) { return .new }
             let wasBlocked = slot.pointee.life.isMarkedBlocked
             let isDue = records.keepAlive(slot, flags, isReturn: slot.pointee.tuple != tuple, now: now)
             let isUnblocked = wasBlocked && !slot.pointee.life.isMarkedBlocked
@@ -119,7 +120,7 @@ package struct ConnectionTable: ~Copyable {
         guard let place = admit(owner, hash) else { return .refused }
         insert(
             Record(
-                zone: zone, tuple: tuple, life: ConnectionLife(tuple.ipProtocol, flags, now),
+                zone: zone, tuple: tuple, life: ConnectionLife(tuple, flags, now),
                 stamp: records.stamps.next(isBeginning: isBeginning, now: now), owner: place), hash, now)
         return .new
     }
@@ -162,12 +163,14 @@ package struct ConnectionTable: ~Copyable {
     ) -> Merged {
         let hash = hash(tuple, zone)
         let used = now > age ? now - age : 0
-        let life = ConnectionLife(tuple.ipProtocol, milestones: milestones, used: used)
+        let life = ConnectionLife(tuple, milestones: milestones, used: used)
         records.stamps.follow(stamp.milliseconds, now: now)
         // Rows of expired connections must not bring them back. But they end an older version, as when a journal is replayed.
         guard
             records.lifetimes(in: zone).isKnown(life, age: age)
-                || slot(hash, tuple, zone).map({ $0.pointee.stamp == stamp && $0.pointee.tuple == tuple }) == true
+                || slot(hash, tuple, zone).map({
+                    $0.pointee.isFollowed(by: stamp, used: used) && $0.pointee.tuple == tuple
+                }) == true
         else { return .known }
         if let slot = slot(hash, tuple, zone) {
             records.last = Int32(truncatingIfNeeded: index[hash] ?? 0)
@@ -199,7 +202,7 @@ package struct ConnectionTable: ~Copyable {
                     ?? (tuple.directedHash(1) >= slot.pointee.tuple.directedHash(1))
             else { return .known }
             records.digest.remove(slot.pointee, now)
-            let isNews = isOver || slot.pointee.tuple != tuple || slot.pointee.life.isOver(for: ConnectionFlags.syn)
+            let isNews = isOver || slot.pointee.tuple != tuple || tuple.ipProtocol == IPProtocol.tcp
             slot.pointee.tuple = tuple
             slot.pointee.life = life
             slot.pointee.stamp = stamp
@@ -233,7 +236,8 @@ package struct ConnectionTable: ~Copyable {
         return next
     }
 
-    private mutating func remove(_ place: Int32, _ now: UInt64, _ gone: inout [Tag]) {
+    /// Adds the tags of the connection.
+    package mutating func remove(_ place: Int32, _ now: UInt64, _ gone: inout [Tag]) {
         let record = records[place]
         let (tuple, zone) = (record.pointee.tuple, record.pointee.zone)
         gone.append(.connection(tuple, zone: zone))

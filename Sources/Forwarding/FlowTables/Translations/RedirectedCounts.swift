@@ -2,7 +2,7 @@
 import Wire
 
 /// Number of redirected connections by server and port, and of direct ones by server.
-struct RedirectedCounts: ~Copyable {
+package struct RedirectedCounts: ~Copyable {
     private var counts = HashIndex()
 
     /// Number of connections redirected to a port of a machine.
@@ -30,7 +30,7 @@ struct RedirectedCounts: ~Copyable {
     private static func direct(_ address: IPAddress, _ zone: Tag) -> UInt64 { Tag.direct(address, zone: zone).bits }
 
     /// Hash of a machine's port in a zone.
-    static func key(_ address: IPAddress, _ port: UInt16, _ ipProtocol: UInt8, _ zone: Tag) -> UInt64 {
+    package static func key(_ address: IPAddress, _ port: UInt16, _ ipProtocol: UInt8, _ zone: Tag) -> UInt64 {
         mix(
             mix(address.high ^ zone.bits, address.low ^ 0x9e37_79b9_7f4a_7c15),
             UInt64(port) << 8 | UInt64(ipProtocol) | 1 << 32)

@@ -19,7 +19,7 @@ package struct TranslationTable: ~Copyable {
         package var stamp: RowStamp
         package var entry: UInt64 = 0
         /// Place in ``ConnectionQuota`` that it is counted at.
-        var owner: UInt32
+        package var owner: UInt32
         /// Index in ``TranslationPorts/pools`` of its external port; -1: the source isn't translated.
         var pool: Int32
         /// Whether it has expired here. The record then only reserves its port, until the connection has expired on all hosts.
@@ -44,9 +44,9 @@ package struct TranslationTable: ~Copyable {
     /// An empty table.
     ///
     /// - Parameter seed: a secret of this process.
-    package init(seed: UInt64, limit: Int) {
+    package init(seed: UInt64, limit: Int, standard: ConnectionBounds = .none) {
         self.seed = seed
-        records = ConnectionRecords(limit: limit)
+        records = ConnectionRecords(limit: limit, standard: standard)
     }
 
     @inline(__always)
@@ -118,12 +118,13 @@ package struct TranslationTable: ~Copyable {
                 records.last = Int32(truncatingIfNeeded: index[first] ?? 0)
                 if isOver || slot.pointee.life.isOver(for: flags) {
                     guard bringBack(slot, owner, now) else { return .refused }
-                    slot.pointee.life = ConnectionLife(original.ipProtocol, flags, now)
+                    slot.pointee.life = ConnectionLife(original, flags, now)
                     slot.pointee.stamp = records.stamps.next(after: slot.pointee.stamp, now: now)
                     records.digest.add(slot.pointee, now)
                     return .new
                 }
                 if slot.pointee.pool >= 0 { mappings.keep(records.last, slot.pointee) }
+                if !isReturn, records.renew(slot, for: flags, now: now) { return .new }
                 return .known(isDue: records.keepAlive(slot, flags, isReturn: isReturn, now: now))
             }
             // A connection that a changed rule translates differently begins again. A live connection of others stays.
@@ -139,7 +140,7 @@ package struct TranslationTable: ~Copyable {
         guard let place = records.admit(owner, total: count + reserved) else { return .refused }
         insert(
             Record(
-                zone: zone, original: original, reply: reply, life: ConnectionLife(original.ipProtocol, flags, now),
+                zone: zone, original: original, reply: reply, life: ConnectionLife(original, flags, now),
                 stamp: records.stamps.next(after: before, now: now), owner: place, pool: -1), first, second, now)
         return .new
     }
@@ -179,12 +180,14 @@ package struct TranslationTable: ~Copyable {
     ) -> [Tag]? {
         let (first, second) = (hash(original, zone), hash(reply, zone))
         let used = now > age ? now - age : 0
-        let life = ConnectionLife(original.ipProtocol, milestones: milestones, used: used)
+        let life = ConnectionLife(original, milestones: milestones, used: used)
         records.stamps.follow(stamp.milliseconds, now: now)
         // Rows of expired connections must not bring them back. But they end an older version, as when a journal is replayed.
         guard
             records.lifetimes(in: zone).isKnown(life, age: age)
-                || slot(first).map({ $0.pointee.stamp == stamp && $0.pointee.reply == reply && !isOver($0, now) })
+                || slot(first).map({
+                    $0.pointee.isFollowed(by: stamp, used: used) && $0.pointee.reply == reply && !isOver($0, now)
+                })
                     == true
         else { return [] }
         if let slot = slot(first), slot.pointee.zone == zone, slot.pointee.original == original,
@@ -196,7 +199,7 @@ package struct TranslationTable: ~Copyable {
                     || slot.pointee.life.givesWay(to: life, stamp, from: slot.pointee.stamp) == true
             else { return [] }
             let isOver =
-                isOver(slot, now) || stamp != slot.pointee.stamp && slot.pointee.life.isOver(for: ConnectionFlags.syn)
+                isOver(slot, now) || stamp != slot.pointee.stamp && original.ipProtocol == IPProtocol.tcp
             guard bringBack(slot, nil, now) else { return nil }
             if stamp == slot.pointee.stamp {
                 records.isLastDue = slot.pointee.life.merge(milestones, used: used)
@@ -259,6 +262,13 @@ package struct TranslationTable: ~Copyable {
         }
         records.slab.give(back: place)
         reserved -= 1
+    }
+
+    /// Removes a connection and frees its port at once. Adds its tags.
+    package mutating func remove(_ place: Int32, _ now: UInt64, _ gone: inout [Tag]) {
+        let record = records[place].pointee
+        gone += [.translation(record.original, zone: record.zone), .translation(record.reply, zone: record.zone)]
+        remove(place, now)
     }
 
     /// Replaces a connection by another one, whose answers have the hash `reply`. Hosts that don't know this yet still send answers

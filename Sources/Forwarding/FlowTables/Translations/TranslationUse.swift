@@ -25,6 +25,9 @@ package struct TranslationUse: Sendable, Hashable {
         original.destination != reply.source || original.destinationPort != reply.sourcePort
     }
 
+    /// Whether requests keep their source address.
+    package var keepsSource: Bool { original.source == reply.destination }
+
     package init(zone: Tag, original: ConnectionTuple, reply: ConnectionTuple, isNew: Bool, isReturn: Bool) {
         self.zone = zone
         self.original = original

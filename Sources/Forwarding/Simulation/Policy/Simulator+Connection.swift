@@ -56,7 +56,7 @@ extension Simulator {
         }
         verdict.connectionTags.append(.connection(tuple, zone: place.device))
         readFlags()
-        if let match = state.connection(tuple, zone: place.device, flags: key.tcpFlags) {
+        if let match = knownConnection(tuple, zone: place.device, flags: key.tcpFlags) {
             let use = ConnectionUse(
                 zone: place.device, tuple: tuple, isNew: false, isReturn: match.isReturn, opensBlocked: match.isBlocked)
             verdict.connections.append(use)
@@ -131,7 +131,7 @@ extension Simulator {
         // Otherwise a workload could quote a connection of its own to reach anybody. A router is in the midst of translating both.
         let isAtRouter = portRecords[Int(max(place.inPort, place.outPort))].isRouter
         guard isAtRouter || key.ipDestination == packet.source else { return .invalid }
-        guard let match = state.connection(packet, zone: place.device, flags: 0) else {
+        guard let match = knownConnection(packet, zone: place.device, flags: 0) else {
             verdict.missed.append(.connection(packet, zone: place.device))
             return .invalid
         }
@@ -164,7 +164,7 @@ extension Simulator {
     }
 
     /// Tuple of the packet that an ICMP error quotes, and the identifier if that is an ICMP query.
-    private static func quotedTuple(
+    static func quotedTuple(
         _ packet: borrowing SimulatedPacket, _ isV6: Bool
     ) -> (ConnectionTuple, UInt16?)? {
         let start = Int(packet.layout.transport) + 8
@@ -232,9 +232,13 @@ extension Simulator {
 }
 
 extension Fabric {
-    /// The port and tenant that connections from a port count against.
-    package func owner(of port: PortIndex) -> ConnectionOwner {
+    /// The port and tenant that a connection counts against. One from outside counts against the tenant that serves it, because
+    /// an uplink may belong to a provider.
+    package func owner(of port: PortIndex, serving server: PortIndex? = nil) -> ConnectionOwner {
         let record = ports[Int(port.value)]
+        if record.side == .outside, let tenant = server.map({ ports[Int($0.value)].tenant }), tenant != record.tenant {
+            return ConnectionOwner(tenant: tenant)
+        }
         return ConnectionOwner(port: record.tag, tenant: record.tenant)
     }
 }

@@ -65,8 +65,21 @@ extension Simulator {
     mutating func freeSourcePort(for tuple: ConnectionTuple, of original: ConnectionTuple, _ place: FilterContext)
         -> UInt16?
     {
-        assumed == nil
-            ? state.sourcePort(keeping: tuple, of: original, zone: place.device)
-            : assumed?.sourcePort ?? tuple.sourcePort
+        if let assumed { return assumed.translated?.sourcePort ?? tuple.sourcePort }
+        let port = state.sourcePort(keeping: tuple, of: original, zone: place.device)
+        guard let port, takenPorts.contains(port) else { return port }
+        var reply = tuple.reversed
+        for attempt in 0..<UInt64(64) {
+            reply.destinationPort = Self.substitutePort(for: original, attempt: attempt)
+            if !takenPorts.contains(reply.destinationPort), state.translation(reply, zone: place.device) == nil {
+                return reply.destinationPort
+            }
+        }
+        return nil
+    }
+
+    /// A source port for a connection whose own is taken. It is below those that clients choose themselves.
+    package static func substitutePort(for tuple: ConnectionTuple, attempt: UInt64) -> UInt16 {
+        1024 + UInt16(tuple.directedHash(attempt &+ 0x5ab5) % UInt64(firstFreePort - 1024))
     }
 }

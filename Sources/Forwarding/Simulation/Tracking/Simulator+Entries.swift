@@ -4,84 +4,124 @@ import FlowTables
 import Topology
 import Wire
 
-/// Conversions between a client's entry and the rows of its connection. All of them overwrite the verdict.
+/// What the node needs to know about entries and reservations. All methods but ``reservation`` overwrite the verdict.
 extension Simulator {
+    /// The way of an entry's requests.
+    package struct EntryPath {
+        package var server: PortIndex
+        /// The tuple of requests there.
+        package var delivered: ConnectionTuple
+        package var rows: [PathRow]
+    }
+
     /// Where the requests of an entry go now.
-    package enum EntryPath {
-        case delivered([PathRow])
-        /// The entry's server is no longer a target.
-        case retargeted
+    package enum EntryRoute {
+        case delivered(EntryPath)
+        /// The entry's server is no longer a target. It has the former path if that can still be told.
+        case retargeted(EntryPath?)
         /// Requests are dropped or wait. That may be temporary.
         case blocked
     }
 
-    /// - Parameters:
-    ///   - tuple: of requests before NAT.
-    ///   - sourcePort: after NAT.
+    /// - Parameter tuple: of requests before NAT.
     package mutating func path(
-        of tuple: ConnectionTuple, sourcePort: UInt16, _ label: TrackingLabel, from port: PortIndex
-    ) -> EntryPath {
+        of tuple: ConnectionTuple, translated: ConnectionTuple, _ label: TrackingLabel, from port: PortIndex
+    ) -> EntryRoute {
         let request = SimulatedPacket(FlowKey(tuple, from: label.clientMAC, to: label.nextHopMAC))
+        if label.isReservation {
+            walk(request, at: port)
+            guard isKnownConnection, let delivery = soleDelivery else { return .blocked }
+            return .delivered(
+                EntryPath(server: delivery.port, delivered: delivery.key.tuple, rows: pathRows))
+        }
         let found = walk(
-            request, at: port, assuming: Assumption(role: .request, target: label.target, sourcePort: sourcePort))
-        if found.obstacle == .otherTarget { return .retargeted }
-        guard let delivery = soleDelivery else { return .blocked }
+            request, at: port, assuming: Assumption(role: .request, target: label.target, translated: translated))
+        if found.obstacle == .otherTarget { return .retargeted(nil) }
+        guard let delivery = soleDelivery else { return found.isServerRemoved ? .retargeted(nil) : .blocked }
         let now = clientCommit(to: delivery, in: 0)?.label
-        return now?.target != label.target ? .retargeted : now?.peer == label.peer ? .delivered(pathRows) : .blocked
+        guard now?.target == label.target else { return .retargeted(nil) }
+        let path = EntryPath(
+            server: delivery.port, delivered: delivery.key.tuple, rows: pathRows)
+        if found.isServerRemoved { return .retargeted(path) }
+        return now?.peer == label.peer ? .delivered(path) : .blocked
     }
 
-    /// The entry for a connection that rows know; `nil` if the datapath can't track it.
-    package mutating func entry(for request: FlowKey, from port: PortIndex) -> (
-        label: TrackingLabel, translated: ConnectionTuple, rows: [PathRow]
-    )? {
-        walk(SimulatedPacket(request), at: port)
-        guard let delivery = loadableDelivery(from: port), let commit = clientCommit(to: delivery, in: 0),
-            roundTripObstacle(from: port, delivery, commit) == nil
-        else { return nil }
-        var translated = commit.label.target == 0 ? request.tuple : delivery.key.tuple
-        translated.sourcePort = delivery.key.sourcePort
-        return (commit.label, translated, pathRows)
+    /// The client's reservation for the last simulated packet; `nil` if it needs none.
+    package var reservation: (tuple: ConnectionTuple, translated: ConnectionTuple, label: TrackingLabel)? {
+        mutating get {
+            guard let delivery = reservedDelivery, original.ipFragment != FragmentKind.later, !original.hasVLAN,
+                original.ipProtocol == IPProtocol.tcp || original.ipProtocol == IPProtocol.udp
+            else { return nil }
+            var label = TrackingLabel(isClient: true, peer: TrackingLabel.reservationPeer)
+            (label.clientMAC, label.nextHopMAC) = (original.etherSource, original.etherDestination)
+            var translated = delivery.key.tuple
+            // A floating IP has replaced the source of all the client's connections alike.
+            translated.source = original.ipSource
+            return (original.tuple, translated, label)
+        }
     }
 
-    /// The delivery of the last simulated request, if rows decided it and an entry might replace them.
-    mutating func loadableDelivery(from port: PortIndex) -> Delivery? {
-        guard isKnownConnection, !verdict.connections.contains(where: \.isReturn), verdict.logs.isEmpty,
-            verdict.translations.allSatisfy({ !$0.isReturn && $0.original.source == $0.reply.destination }),
-            let delivery = soleDelivery, fabric.isTrackable(delivery.port),
-            capacityObstacle(from: port, to: delivery.port) == nil
-        else { return nil }
-        return delivery
-    }
-
-    /// Whether rules drop the requests of an entry when only rows tell their state.
-    package mutating func isFilteredByRows(_ tuple: ConnectionTuple, _ label: TrackingLabel, from port: PortIndex)
-        -> Bool
-    {
+    /// Whether rules drop the requests of an entry if only the devices with these rows know its connection.
+    package mutating func isFiltered(
+        _ tuple: ConnectionTuple, _ label: TrackingLabel, from port: PortIndex, knowing rows: [PathRow]
+    ) -> Bool {
+        borrowed = rows
         walk(SimulatedPacket(FlowKey(tuple, from: label.clientMAC, to: label.nextHopMAC)), at: port)
+        returnBorrowedRows()
         return verdict.drop == .filtered || verdict.drop == .filterRejected
     }
 
     /// Whether the last simulated packet is forwarded by rows that all exist.
-    var isKnownConnection: Bool {
+    package var isKnownConnection: Bool {
         mutating get {
             !verdict.outputs.isEmpty && !verdict.beginsConnection
                 && !(verdict.connections.isEmpty && verdict.translations.isEmpty)
         }
     }
 
-    /// The local port and the header that a translated connection's requests come in with, judging by the route of its replies.
+    /// The zones that may have the owner's entry of a connection in which a port sends such packets.
+    package mutating func ownerHints(for sent: FlowKey, at port: PortIndex) -> [EntryQuery.Hint] {
+        let record = portRecords[Int(port.value)]
+        var hints = [EntryQuery.Hint(port: record.tunnelKey, sent.tuple)]
+        _ = walk(SimulatedPacket(sent), at: port, assuming: Assumption(role: .reply))
+        if let back = soleDelivery {
+            hints.append(EntryQuery.Hint(port: portRecords[Int(back.port.value)].tunnelKey, back.key.tuple))
+        } else if let wait = verdict.wait {
+            // The client is behind a router's port, and has never been sent a packet.
+            hints.append(EntryQuery.Hint(port: portRecords[Int(wait.port.value)].tunnelKey, key.tuple))
+        }
+        let tenant = fabric.path(port).device.tenant
+        for router in fabric.topology.outsideRouters where router.path.tenant == tenant {
+            hints.append(EntryQuery.Hint(port: router.outsideKey, sent.tuple))
+        }
+        return Array(hints.prefix(EntryQuery.maxHints))
+    }
+
+    /// The local port and the header with which the request of a connection that rows own came in.
+    ///
+    /// - Parameter request: as the server gets it.
+    package mutating func sender(of request: FlowKey, to server: PortIndex) -> (port: PortIndex, request: FlowKey)? {
+        walk(SimulatedPacket(request.reply), at: server)
+        guard isKnownConnection, verdict.translations.contains(where: \.isReturn), let back = soleDelivery,
+            verdict.outputs[0].destination == .local(back.port)
+        else { return nil }
+        return (back.port, back.key.reply)
+    }
+
+    /// The same for a row, judging by the route of its replies. Rows then decide that request.
     ///
     /// - Parameter routerPort: any port of the translating router, or its port to this host for a published connection.
-    package mutating func origin(of request: ConnectionTuple, routerPort: PortIndex) -> (
-        port: PortIndex, request: FlowKey
-    )? {
+    package mutating func origin(of request: ConnectionTuple, routerPort: PortIndex) -> PortIndex? {
         let port = portRecords[Int(routerPort.value)]
-        if port.isOutside { return (routerPort, FlowKey(request, from: Transit.hostMAC, to: port.mac)) }
-        assumed = Assumption(role: .reply)
-        simulateGenerated(
-            SimulatedPacket(FlowKey(request.reversed, from: port.mac, to: .zero)), leaving: routerPort, isRouted: true)
-        assumed = nil
-        guard let found = soleDelivery, verdict.outputs[0].destination == .local(found.port) else { return nil }
-        return (found.port, found.key.reply)
+        var origin = (port: routerPort, request: FlowKey(request, from: Transit.hostMAC, to: port.mac))
+        if !port.isOutside {
+            simulateGenerated(
+                SimulatedPacket(FlowKey(request.reversed, from: port.mac, to: .zero)), leaving: routerPort,
+                isRouted: true)
+            guard let found = soleDelivery, verdict.outputs[0].destination == .local(found.port) else { return nil }
+            origin = (found.port, found.key.reply)
+        }
+        walk(SimulatedPacket(origin.request), at: origin.port)
+        return isKnownConnection ? origin.port : nil
     }
 }

@@ -6,24 +6,31 @@ import Wire
 
 /// Packets of tracked connections on their receiver's host.
 extension Simulator {
-    mutating func arrivalStep(_ kind: TunnelKeys.Tracked, _ key: FlowKey, in zone: UInt16, entryHost: UInt16)
-        -> TrackingStep
-    {
+    /// - Parameter host: the entry number of the sender's host.
+    mutating func arrivalStep(
+        _ kind: TunnelKeys.Tracked, _ key: FlowKey, at port: PortIndex, _ zone: UInt16, from host: UInt16
+    ) -> TrackingStep {
+        let record = portRecords[Int(port.value)]
         switch kind {
-        case .reply: .lookUp(TrackingPass(.reply, zone: zone))
-        case .published: .lookUp(TrackingPass(.published, zone: zone, entryHost: entryHost))
-        case .request: serverStep(key, in: zone, entryHost: 0)
+        case .reply: return .lookUp(TrackingPass(.reply, zone: zone))
+        case .published: return .lookUp(TrackingPass(.published, zone: zone, entryHost: host))
+        case .reserved: return .lookUp(TrackingPass(.reserved, zone: zone, entryHost: host))
+        case .request, .translated, .shared:
+            guard kind != .shared, !state.isRestoring(record.tunnelKey), state.hasRoomForEntries(of: record.tenant)
+            else {
+                return .lookUp(TrackingPass(.request, zone: zone, entryHost: host))
+            }
+            return serverCommit(key, in: zone, claimant: kind == .request ? 0 : TrackingLabel.portClaimant)
         }
     }
 
-    private mutating func serverStep(_ key: FlowKey, in zone: UInt16, entryHost: UInt16) -> TrackingStep {
-        if scope.isFull { return .follow(zone: zone) }
-        var label = TrackingLabel(isClient: false, peer: UInt32(entryHost))
+    private mutating func serverCommit(_ key: FlowKey, in zone: UInt16, claimant: UInt32) -> TrackingStep {
+        var label = TrackingLabel(isClient: false, peer: claimant)
         label.isDNS = isDNS(key)
         return .commit(TrackingCommit(zone: zone, label, for: key))
     }
 
-    /// The port that a reply is for, if no entry has accepted the reply. Such a packet may have to wait for rows.
+    /// The port that a reply is for, if no entry has accepted the reply. Such a packet may have to wait for state.
     package mutating func portOfUnknownReply(_ key: FlowKey) -> PortIndex? {
         if let pass = key.trackingPass {
             guard pass.kind == .reply, key.trackingMatch == nil else { return nil }
@@ -42,24 +49,23 @@ extension Simulator {
         let port = portRecords[Int(index.value)]
         let kind = TunnelKeys.Tracked(rawValue: (tunnelKey ^ port.tunnelKey) & TunnelKeys.Tracked.mask) ?? .request
         includeArrival()
-        if scope.isAllowed, TunnelKeys.isReturned(tunnelKey) { return reportCollision(at: index) }
-        // A host that relays the request would be taken for the one that published the port.
-        arrive(at: index.value, key: kind == .published ? tunnelKey ^ kind.rawValue : tunnelKey)
+        if scope.isAllowed, TunnelKeys.isReturned(tunnelKey) { return reportCollision(at: index, kind) }
+        // A host that relays a request would be taken for its sender. So the new host delivers it only to an existing entry.
+        let relayed = scope.hasRecords ? TunnelKeys.Tracked.reply.rawValue : 0
+        arrive(
+            at: index.value, key: kind.isArbitrated ? tunnelKey ^ kind.rawValue | relayed : tunnelKey)
         guard verdict.outputs.first?.destination == .local(index), key.isTrackable else { return }
         guard let zone = scope.zones[port.tag] else {
-            if kind == .reply { deliverByRows(packet, to: index) }
+            if kind == .reply { deliverWithoutEntry(packet, to: index) }
             return
         }
-        var entryHost: UInt16 = 0
-        if kind == .published {
+        let host = scope.entryHosts[IPAddress(high: key.tunnelSourceWords.0, low: 0, family: .ipv4)]
+        let step = arrivalStep(kind, key, at: index, zone, from: host?.number ?? 0)
+        if case .lookUp(let pass) = step, pass.kind.isRequest {
             verdict.mask.bits.tunnelSourceWords.0 = 0xffff_ffff << 32
-            guard let host = scope.entryHosts[IPAddress(high: key.tunnelSourceWords.0, low: 0, family: .ipv4)] else {
-                return
-            }
-            entryHost = host.number
+            if host == nil { return }
         }
-        verdict.tracking = Tracking(
-            atReceiver: arrivalStep(kind, key, in: zone, entryHost: entryHost), isPermanent: true)
+        verdict.tracking = Tracking(atReceiver: step, isPermanent: true)
     }
 
     private mutating func includeArrival() {
@@ -69,22 +75,32 @@ extension Simulator {
             verdict.mask.include(.ipFragment)
         }
         verdict.mask.include(key.trackingPass == nil ? .tunnelID : .trackedState)
+        if key.trackingPass?.isRepeated == true { verdict.isCacheable = false }
         depend(on: TrackingScope.tag)
     }
 
     /// Simulates a packet that was looked up in its receiver's zone.
     @inline(never)
     mutating func simulateLookedUp(_ packet: borrowing SimulatedPacket, _ pass: TrackingPass) {
+        let port = scope.ports[pass.zone].flatMap(fabric.port)
+        let match = packet.key.trackingMatch
+        var copies: CopiesAfterNAT?
+        if let port, let match, scope.hasMirrors, pass.kind == .reply, match.isReply {
+            copies = copiesAfterNAT(of: packet.key, to: port, match.label)
+        }
         begin(packet)
         defer { finish() }
         includeArrival()
-        guard let port = scope.ports[pass.zone].flatMap(fabric.port) else {
+        guard let port else {
             (verdict.isCacheable, verdict.drop) = (false, .notHere)
             return
         }
         depend(on: fabric.tag(port))
-        if pass.kind == .published { return deliverPublished(to: port, pass) }
-        guard let match = key.trackingMatch else { return deliverByRows(packet, to: port) }
+        if pass.kind.isRequest { return deliverRequest(to: port, pass) }
+        guard let match else {
+            if state.isRestoring(portRecords[Int(port.value)].tunnelKey) { return awaitRestore(of: port) }
+            return deliverWithoutEntry(packet, to: port)
+        }
         let isShared = isOnSharedBridge(port)
         if isShared, match.label.isClient {
             verdict.mask.include(.etherSource)
@@ -94,85 +110,84 @@ extension Simulator {
         // A server's entry is as good: both ends have one if each of them once took the other for the client.
         guard match.label.isClient == match.isReply else { return drop(.filtered, at: port.value) }
         emit(.local(port))
-        verdict.tracking = Tracking(isPermanent: !isShared)
+        if let copies { add(copies) }
+        verdict.tracking = Tracking(isPermanent: !isShared && copies == nil)
     }
 
-    /// A client may use one source port toward two hosts. Only the server's host can notice that both connections reach one server.
-    private mutating func deliverPublished(to port: PortIndex, _ pass: TrackingPass) {
+    /// A client may use one source port toward two owners, such as two hosts' published ports. Only the server's zone can notice
+    /// that both connections reach one server.
+    private mutating func deliverRequest(to port: PortIndex, _ pass: TrackingPass) {
         verdict.mask.include(.trackedPeer)
-        var tracking = Tracking(
-            atReceiver: serverStep(key, in: pass.zone, entryHost: pass.entryHost), isPermanent: true)
-        if let label = key.trackingMatch?.label {
-            if !label.isClient, label.peer == UInt32(pass.entryHost) {
-                tracking.atReceiver = nil
-            } else if key.isSYN || key.ipProtocol == IPProtocol.udp {
-                return sendBack(from: port, to: pass.entryHost)
-            } else {
+        let (record, label) = (portRecords[Int(port.value)], key.trackingMatch?.label)
+        var tracking = Tracking(isPermanent: true)
+        // Both ends have a client's entry if they open a connection at once.
+        if label.map({ $0.isClient ? pass.kind == .request : $0.claimant == pass.claimant }) != true {
+            if state.isRestoring(record.tunnelKey) { return awaitRestore(of: port) }
+            if label != nil {
+                let claimant = state.record(of: key.tuple.reversed, sentBy: fabric.trackingID(of: port))?.value.claimant
+                if key.isSYN || key.ipProtocol == IPProtocol.udp && claimant != pass.claimant {
+                    return sendBack(from: port, pass)
+                }
                 verdict.isCacheable = false
+                guard claimant ?? pass.claimant == pass.claimant else { return drop(.filtered, at: port.value) }
+                tracking.task = .removeServerEntry
+            } else if !state.hasRoomForEntries(of: record.tenant) {
+                return refuse(for: Shortage(.conntrack, of: record.tenant), of: ConnectionOwner(tenant: record.tenant))
             }
+            tracking.atReceiver = serverCommit(key, in: pass.zone, claimant: pass.claimant)
         }
         emit(.local(port))
         verdict.tracking = tracking
     }
 
-    private mutating func sendBack(from port: PortIndex, to entryHost: UInt16) {
-        if entryHost == scope.ownEntryNumber { return reportCollision(at: port) }
+    private mutating func sendBack(from port: PortIndex, _ pass: TrackingPass) {
+        let kind: TunnelKeys.Tracked =
+            pass.kind == .published ? .published : pass.kind == .reserved ? .reserved : .shared
+        if pass.entryHost == scope.ownEntryNumber { return reportCollision(at: port, kind) }
         verdict.isCacheable = false
-        let name = scope.entryHosts.values.first { $0.number == entryHost }?.name
+        let name = scope.entryHosts.values.first { $0.number == pass.entryHost }?.name
         guard let host = fabric.hostNames.firstIndex(where: { $0 == name }) else {
             return drop(.noTunnel, at: port.value)
         }
-        emit(.remote(HostIndex(Int32(host)), key: portRecords[Int(port.value)].tunnelKey | TunnelKeys.returned))
+        let key = portRecords[Int(port.value)].tunnelKey | kind.rawValue | TunnelKeys.sentOn
+        emit(.remote(HostIndex(Int32(host)), key: key))
     }
 
-    private mutating func reportCollision(at server: PortIndex) {
-        (verdict.isCacheable, verdict.tracking) = (false, Tracking(collision: server))
+    private mutating func reportCollision(at server: PortIndex, _ kind: TunnelKeys.Tracked) {
+        (verdict.isCacheable, verdict.tracking) = (false, Tracking(task: .changeSourcePort(server: server, kind)))
     }
 
-    /// Simulates a request that had a ``Tracking/collision`` on its second way to the server.
+    /// Simulates a request that came back from its server, on its second way there.
     package mutating func simulateResent(
-        _ packet: borrowing SimulatedPacket, from sourcePort: UInt16, to server: PortIndex
+        _ packet: borrowing SimulatedPacket, as kind: TunnelKeys.Tracked, from sourcePort: UInt16, to server: PortIndex
     ) {
         begin(packet)
         verdict.isCacheable = false
         setSource(key.ipSource, port: sourcePort)
         leaveBehindServices(server.value, portRecords[Int(server.value)], packet)
-        var tracking = Tracking()
-        if let delivery = soleDelivery, addArrival(.published, delivery, &tracking) { verdict.tracking = tracking }
+        if let delivery = soleDelivery {
+            var tracking = Tracking()
+            addArrival(kind, delivery, &tracking)
+            verdict.tracking = tracking
+        }
         finish()
     }
 
-    /// Whether the receiver of the last simulated request may send a datagram unasked. Peers with fixed ports keep a server's
-    /// entry alive, even if the client's entry and the rows were lost.
-    private mutating func passesAsRequest(_ datagram: FlowKey, to port: PortIndex) -> Bool {
-        guard datagram.ipProtocol == IPProtocol.udp, let peer = soleDelivery else { return false }
-        walk(SimulatedPacket(peer.key.reply), at: peer.port)
-        guard let back = soleDelivery else { return false }
-        return back.port == port && back.key.tuple == datagram.tuple && back.key.etherSource == datagram.etherSource
-    }
-
-    /// Delivers a reply if rows know its connection, and reverses their NAT. The rows are found by simulating a request.
-    private mutating func deliverByRows(_ packet: borrowing SimulatedPacket, to port: PortIndex) {
+    /// Delivers an untranslated reply whose server has an entry, although its client has none. Either rows own the connection, or
+    /// two UDP peers with fixed ports keep an entry alive whose partner is gone, and the rules allow the datagram anyway.
+    private mutating func deliverWithoutEntry(_ packet: borrowing SimulatedPacket, to port: PortIndex) {
         let reply = packet.key
-        var request = reply.reply
-        var missed: [MissedState] = []
-        for (zone, hairpinMAC) in walk(
-            SimulatedPacket(request), at: port, assuming: Assumption(role: .request, target: 0)
-        ).routers {
-            guard let match = state.translation(reply.tuple, zone: zone) else {
-                missed.append(.translation(reply.tuple, zone: zone))
-                continue
-            }
-            guard match.side == .reply, match.original != reply.tuple.reversed else { continue }
-            let nextHop = (match.isRedirected ? hairpinMAC : nil) ?? request.etherDestination
-            request = FlowKey(match.original, from: request.etherSource, to: nextHop)
-            break
-        }
-        walk(SimulatedPacket(request), at: port)
+        walk(SimulatedPacket(reply.reply), at: port)
         var found = verdict
-        let isKnown = isKnownConnection
-        let isAllowedAsNew = !isKnown && passesAsRequest(reply, to: port)
-        if !isKnown { found.tags += verdict.tags }
+        let isKnown = isKnownConnection && verdict.translations.allSatisfy { $0.original == $0.reply.reversed }
+        var isAllowed = isKnown
+        if !isKnown, reply.ipProtocol == IPProtocol.udp, let peer = soleDelivery {
+            walk(SimulatedPacket(peer.key.reply), at: peer.port)
+            found.tags += verdict.tags
+            let back = soleDelivery
+            isAllowed =
+                back?.port == port && back?.key.tuple == reply.tuple && back?.key.etherSource == reply.etherSource
+        }
 
         begin(packet)
         includeArrival()
@@ -182,23 +197,14 @@ extension Simulator {
         verdict.mask.includeSource(prefix: 128)
         verdict.mask.includeDestination(prefix: 128)
         readFlags()
-        (verdict.tags, verdict.connectionTags) = (found.tags, found.connectionTags + missed.map(\.tag))
+        (verdict.tags, verdict.connectionTags) = (found.tags, found.connectionTags)
         guard found.wait == nil else { return (verdict.wait, verdict.packets) = (found.wait, found.packets) }
-        guard isKnown else {
-            verdict.missed = missed + found.missed
-            return isAllowedAsNew ? emit(.local(port)) : drop(.filtered, at: port.value)
+        guard isAllowed else {
+            verdict.missed = found.missed
+            return drop(.filtered, at: port.value)
         }
-        verdict.connections = found.connections.map {
+        verdict.connections = (isKnown ? found.connections : []).map {
             ConnectionUse(zone: $0.zone, tuple: $0.tuple.reversed, isNew: false, isReturn: !$0.isReturn)
-        }
-        verdict.translations = found.translations.map {
-            TranslationUse(zone: $0.zone, original: $0.original, reply: $0.reply, isNew: false, isReturn: !$0.isReturn)
-        }
-        setSource(request.ipDestination, port: request.destinationPort)
-        setDestination(request.ipSource, port: request.sourcePort)
-        if key.etherSource != request.etherDestination {
-            key.etherSource = request.etherDestination
-            written.include(.etherSource)
         }
         emit(.local(port))
     }

@@ -14,10 +14,11 @@ import Wire
 /// | no entry; SYN or UDP | opening | commits the client's entry | commits the server's entry |
 /// | a client's entry | request | the same, if the entry names the same server | the same |
 /// | a server's entry | reply | forwards without NAT | delivered if the client's entry is found |
-/// | anything else | rows say | matches one connection, and does all NAT | delivered |
+/// | a reservation | rows say | matches one connection, and does all NAT | a request commits a reservation |
+/// | no entry otherwise | the same, unless the node can restore one | the same | the same |
 ///
-/// Rows are always a correct fallback, for each packet and on each host by itself. The client's host makes them for connections that
-/// last, or when a host misses them. In turn, a missing client's entry is loaded from rows, and requests restore the server's.
+/// An opening that meets a ``TrackingObstacle`` begins a connection that rows own. A later packet that meets one makes the node
+/// hand its connection to rows for good. Rows never translate for an entry.
 extension Simulator {
     /// The single port that a verdict delivers to, with the header there.
     struct Delivery {
@@ -25,22 +26,55 @@ extension Simulator {
         var key: FlowKey
     }
 
-    /// Simulates a packet from a port with a zone.
+    /// Simulates a packet from a port, in a cluster whose datapaths may track connections.
     @inline(never)
-    mutating func simulateTracked(_ packet: borrowing SimulatedPacket, at port: PortIndex, zone: UInt16) {
+    mutating func simulateWithZones(_ packet: borrowing SimulatedPacket, at port: PortIndex) {
+        let zone = scope.zones.isEmpty ? nil : scope.zones[portRecords[Int(port.value)].tag]
         if !packet.key.isTrackable {
-            walk(packet, at: port)
-        } else if packet.key.trackingPass == nil {
-            simulateFirstPass(packet, at: port, zone)
-        } else if let assumption = assumption(for: packet.key) {
-            let obstacle = attempt(packet, at: port, zone, assumption)
-            if obstacle != nil { fallBackToRows(packet, at: port) }
-            // Without a flow, the next packet loads the row again if that fails now.
-            if obstacle == .hasRow, loadableDelivery(from: port) != nil { verdict.isCacheable = false }
+            if let tuple = Self.tupleOfErrorSender(packet) {
+                walk(packet, at: port, borrowingFor: tuple)
+            } else {
+                walk(packet, at: port)
+            }
+        } else if let zone {
+            simulateTracked(packet, at: port, zone)
+        } else if scope.hasRecords, portRecords[Int(port.value)].attachment == .remote {
+            simulateLingering(packet, at: port)
         } else {
             walk(packet, at: port)
         }
-        includePass(at: port)
+        if !verdict.translations.isEmpty { reserveAtServer() }
+        if zone != nil || packet.key.recirculationID != 0 { includePass(at: port) }
+    }
+
+    private mutating func simulateTracked(_ packet: borrowing SimulatedPacket, at port: PortIndex, _ zone: UInt16) {
+        if packet.key.trackingPass == nil {
+            simulateFirstPass(packet, at: port, zone)
+        } else if packet.key.trackingMatch == nil, state.isRestoring(portRecords[Int(port.value)].tunnelKey) {
+            walk(packet, at: port)
+            // Known connections with SNAT have nothing to wait for.
+            if verdict.translations.allSatisfy({ $0.keepsSource || $0.isNew }) { awaitRestore(of: port) }
+        } else if let assumption = assumption(for: packet.key) {
+            if let obstacle = attempt(packet, at: port, zone, assumption) {
+                fallBackToRows(packet, at: port)
+                verdict.obstacle = obstacle
+            }
+        } else {
+            walk(packet, at: port)
+        }
+    }
+
+    /// The port has moved to another host, whose zone is the only one that may open its translated connections.
+    private mutating func simulateLingering(_ packet: borrowing SimulatedPacket, at port: PortIndex) {
+        walk(packet, at: port, borrowingFor: packet.key.tuple)
+        if fabric.isTrackable(port), verdict.translations.contains(where: { $0.isNew && $0.keepsSource }) {
+            refuse(.notHere)
+        }
+    }
+
+    mutating func awaitRestore(of port: PortIndex) {
+        refuse(.notCaughtUp)
+        verdict.tracking = Tracking(task: .awaitRestore(port))
     }
 
     /// Matches what tells the packet from those that take another pass or get another role.
@@ -51,7 +85,8 @@ extension Simulator {
         else { return }
         verdict.mask.include(.ipProtocol)
         verdict.mask.include(.ipFragment)
-        guard original.trackingPass != nil else { return }
+        guard let pass = original.trackingPass else { return }
+        if pass.isRepeated { verdict.isCacheable = false }
         for field in [FlowField.trackedState, .trackedPeer, .trackedTarget] { verdict.mask.include(field) }
         readFlags()
     }
@@ -62,7 +97,9 @@ extension Simulator {
         var (mask, tags) = (FlowMask(), [fabric.tag(port)])
         if !isInGroup {
             let found = walk(packet, at: port, assuming: Assumption(role: .request, target: 0))
-            guard let read = found.maskAtFirstRead else {
+            // A barrier holds only packets that were looked up.
+            let mayWait = found.obstacle != nil && state.isRestoring(portRecords[Int(port.value)].tunnelKey)
+            guard let read = found.maskAtFirstRead ?? (mayWait ? verdict.mask : nil) else {
                 if found.obstacle != nil { fallBackToRows(packet, at: port) }
                 return
             }
@@ -79,7 +116,7 @@ extension Simulator {
             return key.isSYN || key.ipProtocol == IPProtocol.udp
                 ? Assumption(role: .opening, target: committedTarget) : nil
         }
-        guard match.label.isClient != match.isReply else { return nil }
+        guard match.label.isClient != match.isReply, !match.label.isReservation else { return nil }
         if match.isReply { return Assumption(role: .reply, entryHost: UInt16(truncatingIfNeeded: match.label.peer)) }
         // The entry may be older than the rules, so a SYN has to pass them.
         return Assumption(role: key.isSYN ? .opening : .request, target: match.label.target)
@@ -109,37 +146,110 @@ extension Simulator {
         let found = walk(packet, at: port, assuming: assumption)
         if found.maskAtFirstRead == nil || found.obstacle != nil { return found.obstacle }
         verdict.tags.append(TrackingScope.tag)
-        guard let delivery else { return undeliveredReason }
-        guard fabric.isTrackable(delivery.port) else { return .port }
-        var tracking = Tracking(role: found.role, needsRows: found.needsRows, isWide: isSenderBusy)
+        guard let delivery else {
+            guard packet.key.trackingMatch != nil, verdict.outputs.isEmpty else { return undeliveredReason }
+            // The packet is dropped, answered or waits for a neighbor. Its connection keeps its owner.
+            for field in [FlowField.sourcePort, .destinationPort] { verdict.mask.include(field) }
+            verdict.mask.includeSource(prefix: 128)
+            verdict.mask.includeDestination(prefix: 128)
+            verdict.learned.removeAll(where: \.isOfConnection)
+            verdict.connections = []
+            return nil
+        }
+        if let obstacle = zoneObstacle(at: delivery.port) { return obstacle }
+        var tracking = Tracking(role: found.role, needsRecord: found.needsRecord, isWide: isSenderBusy)
         var kind = TunnelKeys.Tracked.reply
         if found.role == .reply {
-            if verdict.copies.count > found.copiesBeforeNAT ?? .max { return .mirrored }
+            // The owner's host makes the other copies: see `copyAfterNAT`.
+            verdict.copies.removeSubrange((found.copiesBeforeNAT ?? verdict.copies.count)...)
         } else {
+            guard scope.hasRecords else { return .oldFormat }
             guard let commit = clientCommit(to: delivery, in: zone) else { return .severalTranslations }
             if let label = packet.key.trackingMatch?.label {
                 guard (label.peer, label.target) == (commit.label.peer, commit.label.target) else {
                     return .otherTarget
                 }
-            } else if let obstacle = openingObstacle(from: port, delivery, commit) {
+            } else if let obstacle = roundTripObstacle(from: port, delivery, commit) {
                 return obstacle
+            } else if !admitsEntry(of: fabric.owner(of: port, serving: delivery.port), &tracking) {
+                return nil
             }
-            (tracking.atSender, tracking.rows) = (.commit(commit), pathRows)
-            kind = isPublished(from: port) ? .published : .request
+            (tracking.atSender, kind) = (.commit(commit), requestKind(from: port, delivery))
         }
-        guard addArrival(kind, delivery, &tracking) else { return .port }
+        addArrival(kind, delivery, &tracking)
         // Exact addresses keep `observe` precise. Only busy ports give them up, for addresses that no port has.
-        tracking.isSourceOwned = has(original.ipSource, port)
-        if !isSenderBusy || tracking.isSourceOwned { verdict.mask.includeSource(prefix: 128) }
-        if !isSenderBusy || has(delivery.key.ipDestination, delivery.port) {
+        let isLogged = !verdict.logs.isEmpty
+        if !isSenderBusy || isLogged || has(original.ipSource, port) { verdict.mask.includeSource(prefix: 128) }
+        if !isSenderBusy || isLogged || has(delivery.key.ipDestination, delivery.port) {
             verdict.mask.includeDestination(prefix: 128)
         }
-        if !isSenderBusy, found.role == .opening { verdict.mask.include(.destinationPort) }
-        if found.isBalancedByNode || committedTarget != nil { verdict.isCacheable = false }
+        if isLogged || !isSenderBusy && found.role == .opening { verdict.mask.include(.destinationPort) }
+        if isLogged { verdict.mask.include(.sourcePort) }
+        let isDecidedByNode = found.isBalancedByNode || isLogged || tracking.needsRecord
+        if found.role == .opening && isDecidedByNode || committedTarget != nil { verdict.isCacheable = false }
         verdict.learned.removeAll(where: \.isOfConnection)
         if found.target == nil { verdict.learned += verdict.translations.compactMap(\.balance).map(Learned.balance) }
         (verdict.connections, verdict.translations, verdict.tracking) = ([], [], tracking)
         return nil
+    }
+
+    /// Refuses the last simulated opening if a quota or the table has no room for it.
+    private mutating func admitsEntry(of owner: ConnectionOwner, _ tracking: inout Tracking) -> Bool {
+        var shortage = state.hasRoomForEntries(of: owner.tenant) ? nil : Shortage(.conntrack, of: owner.tenant)
+        if shortage == nil, state.isCounted(owner.tenant) {
+            tracking.needsRecord = true
+            // Entries take no room in the tables of rows.
+            shortage = verdict.learned.lazy.filter(\.isOfConnection)
+                .compactMap { [state] in state.shortage(for: $0, owner: owner) }.first { $0.resource.isQuota }
+        }
+        guard let shortage else { return true }
+        refuse(for: shortage, of: owner)
+        return false
+    }
+
+    /// Why a port can't be the other end of an entry's connection.
+    private mutating func zoneObstacle(at index: PortIndex) -> TrackingObstacle? {
+        guard fabric.isTrackable(index) else { return .port }
+        let port = portRecords[Int(index.value)]
+        guard port.attachment == .remote else {
+            if scope.zones[port.tag] != nil { return nil }
+            return scope.missingKernelFeatures.isEmpty ? .port : .kernel
+        }
+        for owner in [fabric.hosts[Int(port.host)].tag, port.tag] {
+            verdict.tags.append(.health(of: Tag.trackerMember, pool: owner))
+            if let health = state.health(of: Tag.trackerMember, pool: owner), !health.isUp {
+                return health.finding == .unreachable ? .kernel : .port
+            }
+        }
+        return nil
+    }
+
+    /// Only the server's zone can tell whether another owner has the tuple of the last simulated request.
+    mutating func requestKind(from port: PortIndex, _ delivery: Delivery) -> TunnelKeys.Tracked {
+        if isPublished(from: port) { return .published }
+        if verdict.translations.isEmpty { return .request }
+        return has(original.ipSource, port) && delivery.key.ipSource == original.ipSource ? .translated : .shared
+    }
+
+    /// Has the last simulated request pass its server's zone, if rows own its connection and it competes for source ports.
+    @inline(never)
+    private mutating func reserveAtServer() {
+        guard scope.hasRecords, original.isTrackable, verdict.packets.isEmpty, verdict.fragmentSize == 0,
+            let delivery = reservedDelivery, !delivery.key.hasVLAN, zoneObstacle(at: delivery.port) == nil
+        else { return }
+        var tracking = Tracking()
+        addArrival(.reserved, delivery, &tracking)
+        verdict.tracking = tracking
+        verdict.tags.append(TrackingScope.tag)
+    }
+
+    /// The delivery of the last simulated packet, if it is a request that rows translate without SNAT.
+    var reservedDelivery: Delivery? {
+        mutating get {
+            guard !verdict.translations.isEmpty, verdict.translations.allSatisfy({ !$0.isReturn && $0.keepsSource })
+            else { return nil }
+            return soleDelivery
+        }
     }
 
     /// Whether the last simulated request came in at an entry address.
@@ -162,6 +272,8 @@ extension Simulator {
         verdict.mask.include(.etherDestination)
         label.isDNS = isDNS(original)
         var commit = TrackingCommit(zone: zone, label, for: original)
+        // Routers also note direct connections to their targets. Between two of them, no zone keeps the tuple unique.
+        if verdict.translations.count > 1 { return nil }
         if !verdict.translations.isEmpty { commit.nat = .uniquePort }
         for use in verdict.translations where use.isRedirected {
             guard use.original == original.tuple, use.reply.reversed == delivery.key.tuple else { return nil }
@@ -178,15 +290,13 @@ extension Simulator {
             && readPort(key.destinationPort, isSource: false, in: PortRange(DNSQuery.port, DNSQuery.port))
     }
 
-    /// Has the receiver's zone see the packet: by the tunnel key, or by a step of this flow. False: a local receiver has no zone.
-    mutating func addArrival(_ kind: TunnelKeys.Tracked, _ delivery: Delivery, _ tracking: inout Tracking) -> Bool {
+    /// Has the receiver's zone see the packet: by the tunnel key, or by a step of this flow.
+    mutating func addArrival(_ kind: TunnelKeys.Tracked, _ delivery: Delivery, _ tracking: inout Tracking) {
         if case .remote(let host, let key) = verdict.outputs[0].destination {
             verdict.outputs[0].destination = .remote(host, key: key | kind.rawValue)
-            return true
+        } else if let zone = scope.zones[fabric.tag(delivery.port)] {
+            tracking.atReceiver = arrivalStep(kind, delivery.key, at: delivery.port, zone, from: scope.ownEntryNumber)
         }
-        guard let zone = scope.zones[fabric.tag(delivery.port)] else { return false }
-        tracking.atReceiver = arrivalStep(kind, delivery.key, in: zone, entryHost: scope.ownEntryNumber)
-        return true
     }
 
     /// `nil` unless one flow can carry out the verdict for many connections.
@@ -203,7 +313,7 @@ extension Simulator {
             let port: PortIndex? =
                 switch verdict.outputs[0].destination {
                 case .local(let port): port
-                case .remote(_, let key): fabric.port(ofKey: key)
+                case .remote(_, let key): fabric.port(ofKey: key) ?? fabric.port(ofTrackedKey: key)
                 }
             guard let port else { return nil }
             return Delivery(port: port, key: verdict.headers[Int(verdict.outputs[0].header)].key)
@@ -212,8 +322,6 @@ extension Simulator {
 
     var undeliveredReason: TrackingObstacle {
         mutating get {
-            if verdict.wait != nil { return .unknownNeighbor }
-            if !verdict.logs.isEmpty { return .logged }
             if !verdict.connectionTags.isEmpty { return .equalRoutes }
             return soleDelivery?.key.hasVLAN == true ? .otherPacket : .undelivered
         }
@@ -222,7 +330,6 @@ extension Simulator {
     private var isGeneral: Bool {
         mutating get {
             verdict.isCacheable && verdict.wait == nil && verdict.connectionTags.isEmpty && verdict.packets.isEmpty
-                && verdict.logs.isEmpty
         }
     }
 
@@ -244,7 +351,8 @@ extension Simulator {
         verdict.mask.include(.ipFragment)
         readFlags()
         if scope.zones[fabric.tag(port)] != nil || packet.key.trackingPass != nil { includePass(at: port) }
-        return verdict.drop == .filtered && isGeneral && found.obstacle == nil && !found.isBalancedByNode
+        return verdict.drop == .filtered && isGeneral && verdict.logs.isEmpty && found.obstacle == nil
+            && !found.isBalancedByNode
     }
 
     mutating func walk(_ packet: borrowing SimulatedPacket, at port: PortIndex, assuming assumption: Assumption)

@@ -23,7 +23,7 @@ extension Simulator {
         let index = target.pool
         let pool = fabric.tables.policy.pool(index, key.ipDestination.family)
         let asked = key.destinationPort &+ target.portOffset
-        if let hash = assumed?.target { return keepMember(hash, of: pool, asked: asked, place) }
+        if let hash = assumed?.target { return keepMember(hash, of: pool, index, asked: asked, place) }
         var chosen: (MemberRecord, String)?
         if let pool { chosen = chooseByLocality(pool, index, place) }
         if chosen == nil, fallback == nil, let pool {
@@ -71,17 +71,22 @@ extension Simulator {
     }
 
     /// Sends a packet to the member that its entry in the datapath names.
-    private mutating func keepMember(_ hash: UInt32, of pool: PoolView?, asked: UInt16, _ place: FilterContext) -> Bool
-    {
-        guard let pool, hash != 0 else { return obstruct(.otherTarget) }
-        for member in UnsafeBufferPointer(start: pool.members, count: pool.memberCount) {
+    private mutating func keepMember(
+        _ hash: UInt32, of pool: PoolView?, _ index: Int32, asked: UInt16, _ place: FilterContext
+    ) -> Bool {
+        guard hash != 0 else { return obstruct(.otherTarget) }
+        for member in UnsafeBufferPointer(start: pool?.members, count: pool?.memberCount ?? 0) {
             let port = member.port == 0 ? asked : member.port
-            guard TrackingLabel.hash(ofTarget: member.address, port: port) == hash else { continue }
-            // Rows decide where datagrams go instead, so the entry gets its rows in any case.
-            guard isAmidConnection || assumed?.sourcePort != nil || takesPackets(member, pool, place) else { break }
+            guard let pool, TrackingLabel.hash(ofTarget: member.address, port: port) == hash else { continue }
+            if !isAmidConnection, assumed?.translated == nil, !takesPackets(member, pool, place) {
+                // Datagrams stay with a member that is down only while no other takes them.
+                guard !isOpening, chooseByLocality(pool, index, place) == nil else { break }
+            }
             return redirect(to: member.address, port: port, isFloating: false, "tracked connection", place)
         }
-        return obstruct(.otherTarget)
+        guard let server = assumed?.translated else { return obstruct(.otherTarget) }
+        assumed?.isServerRemoved = true
+        return redirect(to: server.destination, port: server.destinationPort, isFloating: false, "removed", place)
     }
 
     private mutating func chooseByLocality(_ pool: PoolView, _ index: Int32, _ place: FilterContext) -> (
@@ -162,7 +167,7 @@ extension Simulator {
             let counts = pool.algorithm == .leastConnections
             if !counts, pool.persistence == 0, isSenderBusy || pool.acceptingCount == 1 { return spread(pool, own) }
             assumed?.isBalancedByNode = true
-            assumed?.needsRows = counts
+            assumed?.needsRecord = counts
         }
         switch pool.algorithm {
         case .roundRobin:

@@ -16,7 +16,7 @@ extension Simulator {
             return false
         }
         translating.tuple = tuple
-        translating.match = state.translation(tuple, zone: place.device)
+        translating.match = knownTranslation(tuple, zone: place.device)
         return translating.match != nil
     }
 

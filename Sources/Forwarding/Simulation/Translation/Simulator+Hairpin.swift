@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+// SPDX-License-Identifier: Apache-2.0
 import Fabric
 import FlowTables
 import Topology
@@ -35,12 +36,9 @@ extension Simulator {
             let place = FilterContext(inPort: link, outPort: link, device: router.tag)
             translating = TranslationProgress(view: router.translation)
             defer { translating = TranslationProgress() }
-            assumed?.routers.append((router.tag, own.mac))
             guard findAnswered(view, place, packet), noteDirectNeighbor(view, place, packet) else { return false }
-            // Direct connections are noted as translations to themselves. Their answers bypass the router.
-            guard let match = translating.match, match.side == .reply, match.reply != match.original.reversed else {
-                continue
-            }
+            // Direct connections bypass the router, whose rules have never seen them.
+            guard let match = translating.match, match.side == .reply, !match.isDirect else { continue }
             if isTracing {
                 noteTranslation("hairpin reply to \(match.original): redirected to the router", place)
             }
@@ -61,16 +59,19 @@ extension Simulator {
         guard scope.isAllowed else { return true }
         verdict.mask.include(.ipProtocol)
         verdict.mask.include(.ipFragment)
+        if isICMP, key.ipFragment != FragmentKind.later { translateDirectError(view, place) }
         guard notesDirectNeighbors, hasPorts, key.ipFragment != FragmentKind.later,
             !verdict.translations.contains(where: { $0.zone == place.device }),
             translating.match != nil || asksTarget(view)
         else { return true }
         guard lookUp(place, packet) else { return false }
         if let match = translating.match {
-            guard !match.isRedirected, match.side == .original || match.reply == match.original.reversed else {
-                return true
+            guard match.isDirect || !match.isRedirected && match.side == .original else { return true }
+            if match.side == .original {
+                setSource(key.ipSource, port: match.reply.destinationPort)
+            } else if key.destinationPort != match.original.sourcePort {
+                setDestination(key.ipDestination, port: match.original.sourcePort)
             }
-            if match.side == .original { setSource(key.ipSource, port: match.reply.destinationPort) }
             use(match.original, match.reply, isNew: false, isReturn: match.side == .reply, place)
             return true
         }
@@ -80,6 +81,21 @@ extension Simulator {
         return propose(
             tuple, tuple, source: port == tuple.sourcePort ? nil : tuple.source, port: port, "source port collision",
             place)
+    }
+
+    /// Gives an ICMP error about a direct connection the source port that its receiver knows.
+    private mutating func translateDirectError(_ view: UnsafePointer<TranslationView>, _ place: FilterContext) {
+        guard translating.match != nil || readServer(isSource: false, view) else { return }
+        verdict.mask.include(.sourcePort)
+        guard Self.isError(UInt8(truncatingIfNeeded: key.sourcePort), key.etherType == EtherType.ipv6) else { return }
+        verdict.isCacheable = false
+        guard let quoted, key.ipDestination == quoted.source,
+            quoted.ipProtocol == IPProtocol.tcp || quoted.ipProtocol == IPProtocol.udp,
+            let match = knownTranslation(quoted.reversed, zone: place.device), match.isDirect,
+            match.reply != match.original.reversed
+        else { return }
+        translating.errorQuote = match.side == .reply ? match.original : match.reply
+        finishError(view, place)
     }
 
     /// Whether the frame is untagged or has a priority tag only, as routers accept.
@@ -124,7 +140,7 @@ extension Simulator {
             view.pointee.targetPorts.contains(quoted.destination, quoted.destinationPort, quoted.ipProtocol)
         else { return }
         // An answer to the quoted packet would have the reverse tuple.
-        translating.match = state.translation(quoted.reversed, zone: place.device)
+        translating.match = knownTranslation(quoted.reversed, zone: place.device)
         if translating.match == nil { verdict.missed.append(.translation(quoted.reversed, zone: place.device)) }
     }
 
@@ -150,7 +166,8 @@ extension Simulator {
         for step in 0..<UInt64(16) {
             var candidate = tuple
             candidate.sourcePort = Self.firstPort + UInt16((start >> 8 &+ step &* 1811) % count)
-            guard state.sourcePort(keeping: candidate, of: original, zone: place.device) == candidate.sourcePort,
+            guard !takenPorts.contains(candidate.sourcePort),
+                state.sourcePort(keeping: candidate, of: original, zone: place.device) == candidate.sourcePort,
                 others.allSatisfy({ state.translation(candidate.reversed, zone: $0) == nil })
             else { continue }
             return candidate.sourcePort
@@ -196,4 +213,9 @@ extension Simulator {
         let bridge = bridgeRecords[Int(near.device)].tag
         return state.port(of: mac, vlan: near.vlan, bridge: bridge).flatMap { fabric.port($0) }?.value ?? -1
     }
+}
+
+extension TranslationMatch {
+    /// Whether at most the client's port changes.
+    fileprivate var isDirect: Bool { !isRedirected && reply.destination == original.source }
 }

@@ -125,7 +125,10 @@ extension Simulator {
         switch state.source(for: request) {
         case .found(let address, let port):
             return propose(original, tuple, source: address, port: port, "new connection", place)
-        case .pending, .exhausted: return refuse(.portsExhausted, place)
+        case .pending: return refuse(.portsExhausted, place)
+        case .exhausted:
+            (verdict.shortage, verdict.refusedOwner) = (Shortage(.sourcePorts, of: place.device), nil)
+            return refuse(.portsExhausted, place)
         }
     }
 

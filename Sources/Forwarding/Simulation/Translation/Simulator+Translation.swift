@@ -48,7 +48,6 @@ extension Simulator {
         guard let view = fabric.tables.policy.translations[Int(translating.view)] else { return true }
         verdict.mask.include(.ipProtocol)
         verdict.mask.include(.ipFragment)
-        assumed?.routers.append((place.device, nil))
         let isLater = key.ipFragment == FragmentKind.later
         if isICMP, !isLater {
             verdict.mask.include(.sourcePort)
@@ -156,7 +155,7 @@ extension Simulator {
     private mutating func noteDirect(
         _ view: UnsafePointer<TranslationView>, _ place: FilterContext, _ packet: borrowing SimulatedPacket
     ) -> Bool {
-        if !asksTarget(view) {
+        if !(scope.hasRecords ? asksServer(view) : asksTarget(view)) {
             guard asksFloating(view, place) else { return true }
             if assumed != nil { return obstruct(.floatingOwner) }
         }
@@ -171,6 +170,12 @@ extension Simulator {
     /// Whether the destination is a port that connections are redirected to.
     mutating func asksTarget(_ view: UnsafePointer<TranslationView>) -> Bool {
         readServer(isSource: false, view) && hasPorts && asksTarget(at: key.ipDestination, view)
+    }
+
+    /// The same for all ports that a rule may redirect to, even if it doesn't name them.
+    private mutating func asksServer(_ view: UnsafePointer<TranslationView>) -> Bool {
+        readServer(isSource: false, view) && hasPorts
+            && readPort(of: key.ipDestination, isSource: false, in: view.pointee.serverPorts)
     }
 
     private mutating func asksTarget(at server: IPAddress, _ view: UnsafePointer<TranslationView>) -> Bool {
@@ -314,7 +319,7 @@ extension Simulator {
             return refuse(.loop, place)
         }
         verdict.connectionTags.append(.translation(tuple, zone: place.device))
-        translating.match = state.translation(tuple, zone: place.device)
+        translating.match = knownTranslation(tuple, zone: place.device)
         if translating.match == nil, !isOpening { verdict.missed.append(.translation(tuple, zone: place.device)) }
         if let match = translating.match, isLate {
             // A connection that should have redirected the packet has lost its rule: ignore it.

@@ -13,7 +13,7 @@ extension Simulator {
         guard let asked = translatorForm(of: quoted) else { return true }
         guard key.ipDestination == quoted.source else { return true }
         // An answer to the quoted packet would have the reverse tuple.
-        let match = state.translation(asked.reversed, zone: place.device)
+        let match = knownTranslation(asked.reversed, zone: place.device)
         // A connection to a floating address has state if its client's port may have been changed.
         if let floating = view.pointee.floating(key.ipDestination), floating.port == place.inPort,
             match?.side != .original || match?.reply.source != floating.target

@@ -113,8 +113,8 @@ final class TopologyApplier: NodeService {
             return read[port] ?? []
         }
         var topology = stored.withOutside(on: agent.host).resolved(on: agent.host, leases: leases)
+        agent.setFormat(format)
         if format >= TunnelKeys.trackingFormat {
-            agent.allowTracking()
             topology = topology.withEntryAddresses(on: agent.host, leases: leases)
         }
         inputs.withLock { [read] in $0 = (read, format) }

@@ -18,6 +18,7 @@ final class FlowNode {
         let messages = Mutex<[PacketThread.Message]>([])
         let toCompare = Mutex<[PeerID]>([])
         let isPending = Mutex(false)
+        let wakesCollector = Mutex(false)
         let wantsPorts = Mutex(false)
         let members = Mutex<[(from: PeerID, message: MembershipMessage)]>([])
 
@@ -39,7 +40,8 @@ final class FlowNode {
 
     init(
         _ host: FlowHost, topology: Topology, peers: [String: PeerID], clock: @escaping @Sendable () -> UInt64,
-        wall: UInt64, seed: UInt64, lifetimes: [Wire.Tag: ConnectionLifetimes]
+        wall: UInt64, seed: UInt64, lifetimes: [Wire.Tag: ConnectionLifetimes],
+        omitting omissions: ConnectionCollector.Omissions = []
     ) {
         let notes = Notes()
         self.notes = notes
@@ -54,7 +56,9 @@ final class FlowNode {
             onCompare: { peer in notes.toCompare.withLock { $0.append(peer) } },
             onPending: { notes.isPending.withLock { $0 = true } })
         let others = peers.filter { $0.value != host.id }
-        collector = ConnectionCollector(host.datapath.tracker, table) { message in
+        collector = ConnectionCollector(
+            host.datapath.tracker, table, omitting: omissions, wake: { notes.wakesCollector.withLock { $0 = true } }
+        ) { message in
             notes.messages.withLock { $0.append(message) }
         }
         thread = PacketThread(

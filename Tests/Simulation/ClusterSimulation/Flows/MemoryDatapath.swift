@@ -28,6 +28,7 @@ final class MemoryDatapath: DatapathThread {
     /// What leaves by an exterior port, and by the tunnel.
     var onOutput: (_ port: UInt32, _ frame: [UInt8]) -> Void = { _, _ in }
     var onTunnel: (TunnelHeader, _ frame: [UInt8]) -> Void = { _, _ in }
+    var onCapture: (_ frame: [UInt8]) -> Void = { _ in }
 
     // MARK: - DatapathThread
 
@@ -134,7 +135,8 @@ final class MemoryDatapath: DatapathThread {
                 (key.ipSource, key.sourcePort) = (tuple.source, tuple.sourcePort)
                 (key.ipDestination, key.destinationPort) = (tuple.destination, tuple.destinationPort)
                 if case .lookUp = step { process(frame, key, layout) }
-            case .pushVLAN, .popVLAN, .truncate, .userspace:
+            case .userspace: onCapture(frame)
+            case .pushVLAN, .popVLAN, .truncate:
                 preconditionFailure("no drawing here needs \(action)")
             }
         }

@@ -8,6 +8,9 @@ import Wire
 /// Two tenants have the same addresses. Each has two bridges of workloads in a security group, and a router with two VIPs, floating
 /// IPs and published ports. The router of `t` also has a stateful chain. The first bridge has a `decoy` without a group, which has
 /// the address of a workload of the second. A `visitor` without a group is outside the floating IPs.
+///
+/// A second router, `front`, has an uplink, a workload `remote`, and SNAT toward one server behind the uplink. It translates a third
+/// VIP to the first, so that rows own its connections to both. In tenant `s`, a rule logs the connections to the second VIP.
 enum TrackingNetwork {
     static let tenants = ["s", "t"]
     static let members = ["m12", "m21", "m22"]
@@ -19,6 +22,11 @@ enum TrackingNetwork {
         else { preconditionFailure("no address") }
         return address
     }
+
+    /// The networks behind the uplink and between the routers.
+    static let (uplink, transit) = (6, 5)
+    /// The last number of the server to which SNAT applies.
+    static let publicServer = 80
 
     /// The hosts' port for port 80 of the pool. The next one is for port 81.
     static func publishedPort(of tenant: String) -> UInt16 { tenant == "s" ? 80 : 8080 }
@@ -64,15 +72,37 @@ enum TrackingNetwork {
         let floats = families.flatMap { family in
             floating.sorted(by: <).map { "'\(address(3, $0, family))': \(own($1, family))" }
         }
+        func routes(_ networks: [Int], via number: Int) -> String {
+            list(
+                families.flatMap { family in
+                    networks.map {
+                        "{ to: '\(address($0, 0, family))/\(family == .ipv4 ? 24 : 64)', via: '\(address(transit, number, family))' }"
+                    }
+                })
+        }
+        let logs = families.map { "{ destination: '\(address(9, 2, $0))', action: log }" }
+        let nat = families.flatMap { family in
+            [
+                both(
+                    "destination: '\(address(9, 3, family))', destinationPort: 80-81, action: 'dnat \(address(9, 1, family))'"
+                ),
+                "{ destination: '\(address(uplink, publicServer, family))', action: masquerade }",
+            ]
+        }
         return """
             \(name): { securityGroups: { g: { in: [\(both("port: \(open)"))] } }, \
-            chains: { c: [{ state: established, action: accept }, \(both("destinationPort: 80-81, action: accept")), { action: drop }] }, \
+            chains: { c: [{ state: [established, related], action: accept }, \(both("destinationPort: 80-81, action: accept")), { action: drop }], \
+            logged: [\(list(logs))] }, \
             pools: { p: { members: [\(list(families.flatMap { family in members.map { own($0, family) } }))] } }, \
             bridges: { b1: { ports: { \(ports(1)), \(port("decoy", 2, 3)) } }, b2: { ports: { \(ports(2)) } }, \
-            b3: { ports: { \(port("visitor", 3, 1)) } } }, \
-            routers: { r: { links: [\(list((1...3).map { "{ bridge: b\($0), address: \(addresses($0, 1)) }" }))], \(name == "t" ? "inbound: c," : "") \
+            b3: { ports: { \(port("visitor", 3, 1)) } }, b4: { ports: { \(port("remote", 4, 2)) } }, b5: {} }, \
+            routers: { r: { links: [\(list([1, 2, 3, transit].map { "{ bridge: b\($0), address: \(addresses($0, 1)) }" }))], \
+            inbound: \(name == "t" ? "c" : "logged"), routes: [\(routes([4, uplink], via: 2))], \
             vips: [\(list(vips))], floating: { \(list(floats)) }, \
-            outside: hosts, publish: [\(both("port: \(first)-\(first + 1), target: 80, pool: p"))] } } }
+            outside: hosts, publish: [\(both("port: \(first)-\(first + 1), target: 80, pool: p"))] }, \
+            front: { links: [{ bridge: b4, address: \(addresses(4, 1)) }, { bridge: b5, address: \(addresses(transit, 2)) }], \
+            ports: { uplink: { host: h3, interface: eth\(name), address: \(addresses(uplink, 1)) } }, \
+            routes: [\(routes([1, 2, 9], via: 1))], nat: [\(list(nat))] } } }
             """
     }
 }

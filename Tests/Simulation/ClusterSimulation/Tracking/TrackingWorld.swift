@@ -1,164 +1,146 @@
 // SPDX-License-Identifier: Apache-2.0
+import Agent
 import Datapath
 import TestSupport
 import Topology
 import Wire
 
-/// One run of connections in a ``TrackingNetwork``, while rules and pools change, workloads move and are replaced, and nodes restart.
+/// One run of connections in a ``TrackingNetwork``, while rules and pools change, workloads move and are replaced, nodes stop and
+/// crash, tables are flushed, and the network loses packets.
 ///
-/// The rules: every packet of an allowed connection arrives, always at the same server and with the same header, which has the
-/// client's address. Nothing else reaches a closed port. A busy client causes less than 0.1 upcalls a connection.
+/// The rules:
+/// - Every packet of an allowed connection arrives, always at the same server and with the same header.
+/// - Its sender has to repeat it only if the network lost something, or while nodes are down or disagree about the topology.
+/// - No packet reaches a third party or a closed port.
+/// - A busy client causes less than 0.1 upcalls a connection.
+///
+/// A connection is excused only when the sole copy of its state is lost: see `excuseUnreplicated`.
 package final class TrackingWorld {
     /// Bugs to put in, each of which a run must find.
     package enum Bug: String, Sendable, CaseIterable {
-        case neverSweeps, neverFetches, stopsWithoutSweep, endingsIgnored, entryHostsConfused
+        case noReservations, clientsNotRestored, serversNotRestored, opensWithoutAsking
+        case neverSweeps, neverAnswers, stopsWithoutSweep, endingsIgnored, entryHostsConfused
+
+        var omissions: ConnectionCollector.Omissions {
+            switch self {
+            case .noReservations: .reservations
+            case .clientsNotRestored: .clientRestore
+            case .serversNotRestored: .serverRestore
+            case .opensWithoutAsking: .recordRequests
+            case .neverSweeps: .sweeps
+            case .neverAnswers, .stopsWithoutSweep, .endingsIgnored, .entryHostsConfused: []
+            }
+        }
     }
 
-    private struct Connection {
+    struct Connection {
         var client: PortPath
         var tuple: ConnectionTuple
         /// The ports that may get it, and the port number there.
         var servers: [PortPath]
         var service: UInt16
+        /// The address that SNAT gives it.
+        var publicAddress: IPAddress?
         /// Where and how its first packet arrived.
         var seen: TrackingCluster.Arrival?
         /// The packets still to be sent, last first.
         var script: [(flags: UInt8, isReply: Bool)] = []
-        var sent = 0
-        /// Whether the datapaths have had entries for it all along. Only then do they resolve all collisions of ports.
-        var isTracked = false
+        var phase = TrackingPhase.synSent
+        var opened: UInt64 = 0
+        var lastPacket: UInt64 = 0
 
         var isTCP: Bool { tuple.ipProtocol == IPProtocol.tcp }
     }
 
-    private var random: SeededRandom
-    private let cluster: TrackingCluster
-    private let machines: [PortPath]
-    private let say: (String) -> Void
-    private var connections: [Connection] = []
-    private var finished: [Connection] = []
-    /// The tuples of all connections that each server has accepted.
-    private var accepted: [PortPath: Set<ConnectionTuple>] = [:]
-    private var limits = TrackingLimits()
-    /// Whether the violation is a broken connection that the manual lists as a limitation.
-    package private(set) var isKnownLimitation = false
-    private var openPort: UInt16 = 80
-    private var nextPort: UInt16 = 32_768
-    private var violation: String?
-    private var toldRows: [String] = []
-    /// The source port of a connection whose rows are printed whenever they change.
+    var random: SeededRandom
+    let cluster: TrackingCluster
+    let machines: [PortPath]
+    let say: (String) -> Void
+    var connections: [Connection] = []
+    var finished: [Connection] = []
+    var openPort: UInt16 = 80
+    var nextPort: UInt16 = 32_768
+    var violation: String?
+    /// Until then, a sender may have to repeat a packet.
+    var unsteadyUntil: UInt64 = 0
+    /// The host whose table was flushed last, the time of its node's next step, and the flushes that the node had noticed before.
+    var unnoticedFlush: (host: FlowHost, until: UInt64, noticed: UInt64?)?
+    /// The source ports of excused connections. Their remains may be anywhere.
+    var abandonedPorts: Set<UInt16> = []
+    var capturedPort: PortPath?
+    private var toldState: [String] = []
+    /// The source port of a connection whose state is printed whenever it changes.
     package var watchedPort: UInt16?
-    package private(set) var counts: [String: Int] = [:]
+    package internal(set) var counts: [String: Int] = [:]
 
     private static let steps = 2000
-    private static let (syn, synAck, ack, fin, reset): (UInt8, UInt8, UInt8, UInt8, UInt8) = (2, 0x12, 0x10, 0x11, 4)
+    static let (syn, synAck, ack, fin, reset): (UInt8, UInt8, UInt8, UInt8, UInt8) = (2, 0x12, 0x10, 0x11, 4)
 
     package init(seed: UInt64, bug: Bug? = nil, say: @escaping (String) -> Void = { _ in }) {
         random = SeededRandom(seed: seed)
         self.say = say
         let topology = TrackingNetwork.topology(open: openPort)
         machines = topology.ports.values.filter { $0.interface != nil }.map(\.path).sorted()
-        cluster = TrackingCluster(topology, bug: bug)
+        cluster = TrackingCluster(topology, bug: bug, seed: ~seed)
     }
 
     /// Returns what was violated, if anything was.
     package func live() -> String? {
         for _ in 0..<Self.steps where violation == nil {
+            forgetExpired()
             switch pick(0..<1000) {
-            case ..<110: openSome()
-            case ..<900: if !connections.isEmpty { advance(pick(connections.indices)) }
-            case ..<985: intrude()
+            case ..<130: openSome()
+            case ..<880: if !connections.isEmpty { advance(pick(connections.indices)) }
+            case ..<895: if !connections.isEmpty { sendError(about: pick(connections)) }
+            case ..<975: intrude()
             default: disturb()
             }
-            guard let rows = watchedPort.map(cluster.rows) else { continue }
-            for row in rows where !toldRows.contains(row) { say("    \(row)") }
-            toldRows = rows
         }
         return violation
     }
 
-    private func pick<Items: Collection>(_ items: Items) -> Items.Element {
+    func pick<Items: Collection>(_ items: Items) -> Items.Element {
         items[items.index(items.startIndex, offsetBy: Int.random(in: 0..<items.count, using: &random))]
     }
 
-    private func require(_ holds: Bool, _ text: @autoclosure () -> String) {
+    func require(_ holds: Bool, _ text: @autoclosure () -> String) {
         if !holds, violation == nil { violation = text() }
     }
 
-    private func isGuarded(_ machine: PortPath) -> Bool { machine.name.hasPrefix("m") }
+    func isGuarded(_ machine: PortPath) -> Bool { machine.name.hasPrefix("m") }
 
-    private func machine(_ name: String, like other: PortPath) -> PortPath {
+    func machine(_ name: String, like other: PortPath) -> PortPath {
         machines.first { $0.name == name && $0.device.tenant == other.device.tenant } ?? other
     }
 
-    private func address(of machine: PortPath, _ family: AddressFamily) -> IPAddress {
-        cluster.topology.ports[machine]?.addresses.first { $0.address.family == family }?.address
+    func address(of machine: PortPath, _ family: AddressFamily) -> IPAddress {
+        if machine.name == "uplink" { return TrackingNetwork.address(TrackingNetwork.uplink, 99, family) }
+        return cluster.topology.ports[machine]?.addresses.first { $0.address.family == family }?.address
             ?? (family == .ipv4 ? IPAddress(IPv4Address(bits: 0x6440_0001)) : TrackingNetwork.address(99, 1, family))
     }
 
-    // MARK: - Packets
-
-    /// - Parameter to: the receiver's MAC is used if it is a neighbor with the destination address.
-    private func send(_ tuple: ConnectionTuple, _ flags: UInt8, from: PortPath, to: PortPath) -> [TrackingCluster
-        .Arrival]
-    {
-        let router = PortPath(device: DevicePath(tenant: from.device.tenant, name: "r"), name: from.device.name)
-        let ports = cluster.topology.ports
-        let isNeighbor = from.device == to.device && address(of: to, tuple.family) == tuple.destination
-        let (source, next) = (ports[from]?.mac ?? Transit.hostMAC, ports[isNeighbor ? to : router]?.mac ?? Transit.mac)
-        let frame =
-            tuple.ipProtocol == IPProtocol.tcp
-            ? Frame.tcp(
-                etherSource: source, etherDestination: next, source: tuple.source, destination: tuple.destination,
-                sourcePort: tuple.sourcePort, destinationPort: tuple.destinationPort, flags: flags)
-            : Frame.udp(
-                etherSource: source, etherDestination: next, source: tuple.source, destination: tuple.destination,
-                sourcePort: tuple.sourcePort, destinationPort: tuple.destinationPort, data: [])
-        counts["packets", default: 0] += 1
-        let (before, arrivals) = (cluster.upcalls, cluster.send(frame, from: from))
-        say(
-            "\(cluster.now / FlowWorld.millisecond) ms: \(from) \(ports[from]?.host ?? ""): \(tuple), \(flags) -> \(arrivals.map { "\($0) \($1)" }), \(cluster.upcalls - before) upcalls"
-        )
-        return arrivals
+    func tellState() {
+        guard let lines = watchedPort.map(cluster.describeState) else { return }
+        for line in toldState where !lines.contains(line) { say("    - \(line)") }
+        for line in lines where !toldState.contains(line) { say("    + \(line)") }
+        toldState = lines
     }
 
-    private func expect(
-        _ wanted: ConnectionTuple?, _ tuple: ConnectionTuple, _ flags: UInt8, from: PortPath, to: PortPath,
-        of connection: Connection? = nil
-    ) {
-        let arrivals = send(tuple, flags, from: from, to: to)
-        if arrivals.elementsEqual(wanted.map { [(port: to, tuple: $0)] } ?? [], by: ==) { return }
-        noteBroken(
-            connection, arrivals,
-            "\(tuple) with flags \(flags) from \(from) became \(arrivals), not \(wanted.map { "\($0) at \(to)" } ?? "nothing")"
-        )
-    }
+    // MARK: - Connections
 
-    /// No limitation covers a packet that reaches a third party.
-    private func noteBroken(_ connection: Connection?, _ arrivals: [TrackingCluster.Arrival], _ text: String) {
-        guard violation == nil else { return }
-        violation = text
-        guard let one = connection, limits.covers(one.tuple) else { return }
-        isKnownLimitation = arrivals.map(\.port).allSatisfy {
-            $0 == one.client || one.servers.contains($0) || $0.isOutside && $0.device == one.client.device
-        }
-    }
-
-    private func direct(_ client: PortPath, _ server: PortPath, port: UInt16, like other: ConnectionTuple? = nil)
-        -> Connection
+    func direct(_ client: PortPath, _ server: PortPath, port: UInt16, like other: ConnectionTuple? = nil) -> Connection
     {
         let family = other?.family ?? pick(Transit.families)
         nextPort += 2
         let tuple = ConnectionTuple(
             source: address(of: client, family), destination: address(of: server, family),
-            sourcePort: other?.sourcePort ?? nextPort,
-            destinationPort: port,
+            sourcePort: other?.sourcePort ?? nextPort, destinationPort: port,
             ipProtocol: other?.ipProtocol ?? pick([IPProtocol.tcp, IPProtocol.tcp, IPProtocol.udp]))
         return Connection(client: client, tuple: tuple, servers: [server], service: port)
     }
 
     /// The workloads that can reply to this one. The router doesn't know the decoy.
-    private func partners(of one: PortPath) -> [PortPath] {
+    func partners(of one: PortPath) -> [PortPath] {
         machines.filter { other in
             other != one && other.device.tenant == one.device.tenant
                 && (other.device == one.device || isGuarded(one) && isGuarded(other))
@@ -168,11 +150,11 @@ package final class TrackingWorld {
     /// A connection of a kind that the client can open.
     ///
     /// - Parameter other: a connection whose source address and port it shares.
-    private func plan(from client: PortPath, port: UInt16, like other: ConnectionTuple? = nil) -> Connection {
+    func plan(from client: PortPath, port: UInt16, like other: ConnectionTuple? = nil) -> Connection {
         let members = TrackingNetwork.members.map { machine($0, like: client) }
-        var new = direct(
-            client, client.isOutside || client.name == "visitor" ? members[0] : pick(partners(of: client)), port: port,
-            like: other)
+        let isBehindFront = client.name == "uplink" || client.name == "remote"
+        let isInside = !client.isOutside && !isBehindFront && client.name != "visitor"
+        var new = direct(client, pick(isInside ? partners(of: client) : members), port: port, like: other)
         let family = new.tuple.family
         if client.isOutside {
             let host = pick(cluster.hosts).name
@@ -182,211 +164,137 @@ package final class TrackingWorld {
                 ?? new.tuple.destination
             new.tuple.destinationPort = TrackingNetwork.publishedPort(of: client.device.tenant) + port - 80
             new.servers = members
-        } else if client.name != "decoy", !members.contains(client), pick(0..<2) == 0 {
-            (new.tuple.destination, new.servers) = (TrackingNetwork.address(9, pick(1...2), family), members)
+        } else if isGuarded(client) || client.name == "remote", pick(0..<8) == 0 {
+            new.tuple.destination = TrackingNetwork.address(
+                TrackingNetwork.uplink, TrackingNetwork.publicServer, family)
+            new.servers = [machine("uplink", like: client)]
+            new.publicAddress = TrackingNetwork.address(TrackingNetwork.uplink, 1, family)
+        } else if client.name != "decoy", !members.contains(client), pick(0..<(isBehindFront ? 5 : 2)) > 0 {
+            new.tuple.destination = TrackingNetwork.address(9, pick(1...(isBehindFront ? 3 : 2)), family)
+            new.servers = members
         } else if client.name == "visitor" {
             let (number, name) = pick(TrackingNetwork.floating.sorted(by: <))
-            (new.tuple.destination, new.servers) = (
-                TrackingNetwork.address(3, number, family), [machine(name, like: client)]
-            )
+            new.tuple.destination = TrackingNetwork.address(3, number, family)
+            new.servers = [machine(name, like: client)]
         }
         return new
     }
 
-    private func anyClient() -> PortPath {
-        pick(0..<5) > 0
-            ? pick(machines)
-            : PortPath(outsideOf: DevicePath(tenant: pick(TrackingNetwork.tenants), name: "r"), on: "h1")
+    func anyClient() -> PortPath {
+        let tenant = pick(TrackingNetwork.tenants)
+        let outside = PortPath(outsideOf: DevicePath(tenant: tenant, name: "r"), on: "h1")
+        switch pick(0..<10) {
+        case ..<2: return outside
+        case ..<4: return machine(pick(["uplink", "remote"]), like: outside)
+        default: return pick(machines)
+        }
     }
 
+    /// A third of the connections share the source port of an open one, and a quarter reuse the tuple of a closed one.
     private func openSome() {
         var new = plan(from: anyClient(), port: pick([80, 81]))
-        if cluster.full.isEmpty, pick(0..<4) == 0, let old = finished.popLast(), old.isTCP, old.service == openPort {
+        if pick(0..<4) == 0, let old = finished.popLast(), old.isTCP, old.service == openPort {
             new = old
-        } else if cluster.full.isEmpty, pick(0..<3) == 0, let other = connections.last, other.service == openPort {
+        } else if pick(0..<2) == 0, !connections.isEmpty, case let other = pick(connections), other.service == openPort
+        {
             new = plan(from: other.client, port: openPort, like: other.tuple)
         }
-        let rivals = (connections + finished).filter { $0.tuple.sourcePort == new.tuple.sourcePort }
-        guard rivals.allSatisfy({ $0.tuple != new.tuple && ($0.isTracked || !new.client.isOutside && $0.sent >= 3) })
-        else { return }
+        // A client's own stack uses no tuple twice. Nobody can tell when a UDP session has ended.
+        let rivals = connections + finished.filter { !$0.isTCP }
+        guard !rivals.contains(where: { $0.tuple == new.tuple }), !abandonedPorts.contains(new.tuple.sourcePort) else {
+            return
+        }
         open(new, packets: pick([0, 2, 2, 30]))
     }
 
-    private func open(_ planned: Connection, packets: Int) {
+    func open(_ planned: Connection, packets: Int) {
         var new = planned
         guard new.service == openPort || !isGuarded(new.servers[0]) else {
-            return expect(nil, new.tuple, Self.syn, from: new.client, to: new.servers[0])
+            return expectNothing(new.tuple, Self.syn, from: new.client, to: new.servers[0])
         }
-        limits.noteOpening(new.tuple, isTableFull: !cluster.full.isEmpty)
-        let arrivals = send(new.tuple, Self.syn, from: new.client, to: new.servers[0])
+        let frames = [frame(new.tuple, Self.syn, from: new.client, to: new.servers[0])]
+        guard let arrivals = deliver(frames, of: new, from: new.client) else { return }
         guard arrivals.count == 1, let seen = arrivals.first, new.servers.contains(seen.port),
-            seen.tuple.source == new.tuple.source,
-            seen.tuple.destination == address(of: seen.port, new.tuple.family),
+            seen.tuple.source == new.publicAddress ?? new.tuple.source,
+            seen.tuple.destination
+                == (new.publicAddress == nil ? address(of: seen.port, new.tuple.family) : new.tuple.destination),
             seen.tuple.destinationPort == new.service,
             !connections.contains(where: { $0.seen.map { $0 == seen } == true })
-        else {
-            return noteBroken(new, arrivals, "the first packet of \(new.tuple) from \(new.client) became \(arrivals)")
+        else { return require(false, "the first packet of \(new.tuple) from \(new.client) became \(arrivals)") }
+        if seen.tuple.sourcePort != new.tuple.sourcePort, new.publicAddress == nil {
+            counts["changed ports", default: 0] += 1
         }
-        accepted[seen.port, default: []].insert(seen.tuple)
-        if seen.tuple.sourcePort != new.tuple.sourcePort { counts["changed ports", default: 0] += 1 }
         let first = Bool.random(using: &random)
         var script = [(Self.synAck, true), (Self.ack, false)]
+        // A one-way stream.
+        if !new.isTCP, pick(0..<4) == 0 { script = Array(repeating: (Self.ack, false), count: 4) + script }
         for _ in 0..<packets { script.append((Self.ack, Bool.random(using: &random))) }
-        script += pick(0..<4) == 0 ? [(Self.reset, first)] : [(Self.fin, first), (Self.fin, !first), (Self.ack, first)]
-        (new.script, new.sent, new.seen, new.isTracked) = (script.reversed(), 1, seen, cluster.full.isEmpty)
+        if pick(0..<4) == 0 {
+            script.append((Self.reset, first))
+        } else {
+            script += [(Self.fin, first), (Self.ack, !first), (Self.fin, !first), (Self.ack, first)]
+        }
+        (new.script, new.seen, new.phase) = (script.reversed(), seen, new.isTCP ? .synSent : .unanswered)
+        (new.opened, new.lastPacket) = (cluster.now, cluster.now)
+        counts["connections", default: 0] += 1
         connections.append(new)
     }
 
-    private func advance(_ index: Int) {
-        let (flags, isReply) = connections[index].script.removeLast()
-        connections[index].sent += 1
-        let one = connections[index]
+    func advance(_ index: Int, mayFragment: Bool = true) {
+        var one = connections[index]
+        let (flags, isReply) = one.script.removeLast()
         guard let (server, seen) = one.seen else { return }
-        if isReply {
-            expect(one.tuple.reversed, seen.reversed, flags, from: server, to: one.client, of: one)
-        } else {
-            expect(seen, one.tuple, flags, from: one.client, to: server, of: one)
+        let (sender, receiver) = isReply ? (server, one.client) : (one.client, server)
+        let (sent, wanted) = isReply ? (seen.reversed, one.tuple.reversed) : (one.tuple, seen)
+        let isLarge = mayFragment && !one.isTCP && sent.family == .ipv4 && pick(0..<25) == 0
+        let whole = frame(sent, flags, from: sender, to: receiver, bytes: isLarge ? 1200 : 0)
+        guard let arrivals = deliver(isLarge ? Frame.fragments(whole, size: 1000) : [whole], of: one, from: sender)
+        else { return }
+        require(
+            arrivals.elementsEqual([(port: receiver, tuple: wanted)], by: ==),
+            "\(sent) with flags \(flags) from \(sender) became \(arrivals), not \(wanted) at \(receiver)")
+        if receiver == capturedPort, isReply, !isLarge, cluster.now > unsteadyUntil + FlowWorld.second, cluster.isSteady
+        {
+            require(cluster.captured.last == wanted, "a capture at \(receiver) saw \(cluster.captured), not \(wanted)")
+            counts["captured replies", default: 0] += 1
         }
+        one.lastPacket = cluster.now
+        if !one.isTCP {
+            if isReply { one.phase = .answered }
+        } else if flags != Self.ack || one.phase == .synReceived {
+            one.phase = flags == Self.synAck ? .synReceived : flags == Self.ack ? .open : .closing
+        }
+        connections[index] = one
         if one.script.isEmpty { finished.append(connections.remove(at: index)) }
     }
 
-    private func intrude() {
-        let sender = machine("m11", like: pick(machines))
-        let decoy = machine("decoy", like: sender)
-        let flags = pick([Self.synAck, Self.ack, Self.fin, Self.reset, 0])
-        switch pick(0..<4) {
-        case 0:  // The reply of a connection of the other tenant.
-            guard let one = connections.last, let seen = one.seen, one.client.device.tenant != sender.device.tenant,
-                isGuarded(one.client)
-            else { return }
-            expect(
-                nil, seen.tuple.reversed, flags, from: machine(seen.port.name, like: sender),
-                to: machine(one.client.name, like: sender))
-        case 1:  // A connection to the decoy goes on to the workload with the same address.
-            let tuple = direct(sender, decoy, port: 22).tuple
-            expect(tuple, tuple, Self.syn, from: sender, to: decoy)
-            expect(tuple.reversed, tuple.reversed, Self.synAck, from: decoy, to: sender)
-            expect(nil, tuple, flags, from: sender, to: machine("m23", like: sender))
-        case 2:  // The decoy sends a request in a victim's name, and the reply goes to the victim.
-            let victim = machine(pick(["m12", "m22"]), like: sender)
-            let tuple = direct(victim, sender, port: openPort).tuple
-            if nextPort.isMultiple(of: 64) { installWildcardFlow(near: tuple, from: decoy, to: sender) }
-            let upcalls = cluster.upcalls
-            _ = send(tuple, Self.syn, from: decoy, to: sender)
-            if cluster.upcalls == upcalls { counts["spoofed through wildcard flows", default: 0] += 1 }
-            expect(nil, tuple.reversed, flags, from: sender, to: victim)
-        default:
-            let victim = pick(partners(of: sender).filter(isGuarded))
-            expect(nil, direct(sender, victim, port: 22).tuple, flags, from: sender, to: victim)
+    /// Either end reports an ICMP error about the other's packet, which must arrive quoted as it was sent.
+    private func sendError(about one: Connection) {
+        guard let (server, seen) = one.seen else { return }
+        let isByServer = Bool.random(using: &random) || !one.phase.isAnswered
+        let (sender, receiver) = isByServer ? (server, one.client) : (one.client, server)
+        let (quoted, wanted) = isByServer ? (seen, one.tuple) : (one.tuple.reversed, seen.reversed)
+        let back = TrackingCluster.key(of: frame(quoted.reversed, Self.ack, from: sender, to: receiver))
+        let error = Frame.icmp(
+            etherSource: back.etherSource, etherDestination: back.etherDestination, source: quoted.destination,
+            destination: quoted.source, type: quoted.family == .ipv4 ? ICMP.unreachable : ICMPv6.packetTooBig,
+            code: quoted.family == .ipv4 ? 4 : 0, rest: 1300,
+            data: frame(quoted, Self.ack, from: receiver, to: sender).dropFirst(14))
+        guard let arrivals = deliver([error], of: one, from: sender) else { return }
+        require(
+            arrivals.elementsEqual([(port: receiver, tuple: wanted)], by: ==),
+            "an ICMP error about \(quoted) from \(sender) became \(arrivals), not \(wanted) at \(receiver)")
+        counts["ICMP errors", default: 0] += 1
+    }
+
+    /// Drops the connections that Linux would have forgotten too, or nearly.
+    private func forgetExpired() {
+        let expired = connections.filter { one in
+            // Both ends have sent their FIN if only the last ACK is left.
+            let seconds = one.phase == .closing && one.script.count == 1 ? 60 : UInt64(one.phase.seconds)
+            return cluster.now + 8 * FlowWorld.second > one.lastPacket + seconds * FlowWorld.second
         }
-    }
-
-    /// Sends requests from unused addresses until the port is busy. Its flow then also matches the addresses of other workloads.
-    private func installWildcardFlow(near tuple: ConnectionTuple, from: PortPath, to: PortPath) {
-        let gap = exchange(&cluster.packetGap, with: 0)
-        defer { cluster.packetGap = gap }
-        var request = tuple
-        request.source = tuple.source.advanced(by: 1024)
-        for _ in 0..<250 {
-            request.source = request.source.advanced(by: 1)
-            _ = send(request, Self.syn, from: from, to: to)
-        }
-    }
-
-    // MARK: - Disturbances
-
-    private enum Disturbance: CaseIterable {
-        case pause, silence, rules, pool, burst, move, replacement, kill, stop, fullTable
-    }
-
-    private func disturb() {
-        let (kind, host, machine) = (pick(Disturbance.allCases), pick(cluster.hosts), pick(machines))
-        counts["\(kind)", default: 0] += 1
-        say("! \(kind): \(host.name), \(machine)")
-        if kind == .move || kind == .stop { for index in connections.indices { connections[index].isTracked = false } }
-        if [.move, .kill, .stop, .fullTable].contains(kind) { limits.noteInterruption() }
-        for one in connections where kind == .move && one.client == machine && one.sent < (one.isTCP ? 3 : 2) {
-            limits.noteMigration(whileOpening: one.tuple)
-        }
-        switch kind {
-        case .pause: cluster.wait(milliseconds: pick(100..<2000))
-        case .silence: staySilent()
-        case .rules:
-            openPort ^= 1
-            cluster.change { $0.securityGroups = TrackingNetwork.topology(open: openPort).securityGroups }
-        case .pool:
-            let (pool, place, weight) = (
-                DevicePath(tenant: machine.device.tenant, name: "p"), pick([0, 1, 3, 4]), pick(0...UInt16(2))
-            )
-            cluster.change { $0.pools[pool]?.members[place].weight = weight }
-        case .burst: if cluster.full.isEmpty, nextPort < 50_000 { burst() }
-        case .move:
-            // By the manual, a younger UDP session may pass the rules and the load balancer again.
-            if connections.contains(where: {
-                $0.client == machine && !$0.isTCP && ($0.service != openPort || $0.servers.count > 1)
-            }) {
-                cluster.wait(milliseconds: 1000)
-            }
-            rebind(machine, host: host.name, interface: cluster.topology.ports[machine]?.interface)
-            cluster.wait(milliseconds: pick([0, 200]))
-        case .replacement: replace(machine)
-        case .kill: cluster.restart(host, as: .kernel)
-        case .stop: cluster.restart(host, as: .userspace)
-        case .fullTable: cluster.switchTracking(of: cluster.hosts.first { cluster.full.contains($0.number) } ?? host)
-        }
-    }
-
-    private func burst() {
-        var new = plan(from: anyClient(), port: openPort)
-        var upcalls = 0
-        let gap = exchange(&cluster.packetGap, with: 0)
-        defer { cluster.packetGap = gap }
-        for _ in 0..<50 where violation == nil {
-            let before = cluster.upcalls
-            for _ in 0..<50 where violation == nil {
-                nextPort += 2
-                new.tuple.sourcePort = nextPort
-                cluster.wait(milliseconds: gap)
-                if new.client.isOutside { new.tuple.source = new.tuple.source.advanced(by: 8) }
-                let count = connections.count
-                open(new, packets: 0)
-                while connections.count > count { advance(count) }
-                _ = finished.popLast()
-            }
-            upcalls = cluster.upcalls - before
-            if upcalls < 5 { return }
-        }
-        require(false, "50 connections like \(new.tuple) from \(new.client) cause \(upcalls) upcalls")
-    }
-
-    /// For longer than rows keep connections that open or close.
-    private func staySilent() {
-        for index in connections.indices.reversed() where !connections[index].isTCP { advance(index) }
-        while let index = connections.firstIndex(where: { $0.sent < 3 || $0.script.count < 3 }) { advance(index) }
-        cluster.wait(milliseconds: 80_000)
-    }
-
-    private func rebind(_ machine: PortPath, host: String?, interface: String?) {
-        guard let host, let interface else { return }
-        cluster.change { $0.ports[machine]?.attachment = .exterior(host: host, interface: interface) }
-    }
-
-    private func replace(_ machine: PortPath) {
-        // Endings go by address, so those of the decoy and its twin would end each other's connections.
-        guard isGuarded(machine), machine.name != "m23" else { return }
-        nextPort += 2
-        rebind(machine, host: cluster.topology.ports[machine]?.host, interface: "tap\(nextPort)")
-        for one in connections {
-            guard let (server, seen) = one.seen else { continue }
-            if one.client == machine { expect(nil, seen.reversed, Self.ack, from: server, to: machine) }
-            if server == machine, one.service != openPort {
-                // Another pool member's group may still know an earlier connection with this tuple.
-                let arrivals = send(one.tuple, Self.ack, from: one.client, to: machine)
-                require(
-                    arrivals.allSatisfy { $0.port != machine && accepted[$0.port]?.contains($0.tuple) == true },
-                    "\(one.tuple) became \(arrivals) after its server was replaced")
-            }
-        }
-        connections.removeAll { [$0.client, $0.seen?.port].contains(machine) }
+        connections.removeAll { one in expired.contains { $0.tuple == one.tuple } }
+        finished += expired.filter { !$0.isTCP }
     }
 }

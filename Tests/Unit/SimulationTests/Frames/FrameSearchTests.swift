@@ -83,7 +83,7 @@ private struct FrameSearch {
         let topology = try draw(scene.text).withClusterKeys
         for name in scene.hosts.keys { hosts[name] = TestHost(topology: topology, state: state, host: name) }
         for (name, host) in hosts where isTracked {
-            let scope = TrackingPlan(host.fabric, bound: topology.ports.keys).scope(StateTable(), isFull: false)
+            let scope = TrackingPlan(host.fabric, bound: topology.ports.keys).scope
             tracking[name] = (scope, UserspaceTracker(seed: 1))
         }
         for router in topology.routers.keys {

@@ -1,0 +1,128 @@
+// SPDX-License-Identifier: Apache-2.0
+// SPDX-License-Identifier: Apache-2.0
+import Datapath
+import Fabric
+import FlowState
+import FlowTables
+import Simulation
+import Synchronization
+import Topology
+import Wire
+
+/// Quotas, and room in a full table.
+///
+/// | the table is fuller than | what happens |
+/// |---|---|
+/// | 3/4 | the tenant that holds most loses entries by ``Eviction``, down to 11/16 |
+/// | 3/4 after that | tenants with an equal share or more open no connections |
+/// | 7/8 | no tenant does; the rest is for the host's own connections |
+extension ConnectionCollector {
+    /// Flows may commit so many connections between two sweeps. Closer to a quota, the node counts each one.
+    private static let burst = 32_768
+    /// Eviction may take half of the time, at 2.5 microseconds an entry.
+    private static let nanosecondsPerEntry: UInt64 = 5000
+
+    func followLimits(_ progress: inout Progress, now: UInt64) {
+        let (counted, crowded) = tenantsNearQuotas()
+        var refused: (tenants: Set<Tag>, all: Bool)?
+        if now >= progress.nextEviction {
+            let (count, limit) = tracker.occupancy
+            refused = ([], false)
+            if count > limit / 4 * 3 {
+                refused = makeRoom(count: count, limit: limit, now: now)
+                progress.nextEviction = now + UInt64(count) * Self.nanosecondsPerEntry
+            }
+        }
+        if !crowded.isEmpty, now >= progress.nextQuotaEviction {
+            progress.nextQuotaEviction = now + 30_000_000_000
+            evictStale(of: crowded, now: now)
+        }
+        var isChanged = false
+        state.changeGates { gates in
+            let old = gates
+            gates.counted = counted
+            if let refused { (gates.refused, gates.refusesAll) = refused }
+            isChanged = gates != old
+        }
+        if isChanged { post(.invalidate([TrackingScope.tag])) }
+    }
+
+    /// The tenants within a burst of a quota, and those within an eighth of one.
+    func tenantsNearQuotas() -> (counted: Set<Tag>, crowded: Set<Tag>) {
+        let tenants = state.tenantsWithQuotas
+        if tenants.isEmpty { return ([], []) }
+        let view = view.withLock { $0 }
+        let owners = view.keys.keys.compactMap(view.port).map { view.fabric.owner(of: $0) }
+        var (counted, crowded): (Set<Tag>, Set<Tag>) = ([], [])
+        for owner in owners.filter({ tenants.contains($0.tenant) }) + tenants.map(ConnectionOwner.init(tenant:)) {
+            let (rows, quota) = state.headroom(of: owner)
+            if rows < Self.burst { counted.insert(owner.tenant) }
+            if rows <= quota / 8 { crowded.insert(owner.tenant) }
+        }
+        return (counted, crowded)
+    }
+
+    private func evictStale(of tenants: Set<Tag>, now: UInt64) {
+        withBatch(now) { batch in
+            batch.news.formUnion(state.evictStaleRows(of: tenants, now: now))
+            visit(.all, &batch) { entry, batch in
+                guard entry.label.isClient, !entry.label.isReservation, let port = batch.view.port(entry.zone),
+                    tenants.contains(batch.view.owner(of: entry, at: port).tenant),
+                    Eviction.isStale(entry.phase, idleNanoseconds: now - min(now, entry.used))
+                else { return }
+                remove(entry, &batch)
+            }
+        }
+    }
+
+    private struct EvictionClass: Hashable {
+        var tenant: Tag
+        var rank: Int
+        var usedSecond: UInt64
+    }
+
+    /// Returns the tenants that may open no connections.
+    private func makeRoom(count: Int, limit: Int, now: UInt64) -> (tenants: Set<Tag>, all: Bool) {
+        withBatch(now) { batch in
+            var census: [Tag: Int] = [:]
+            // Sorting the entries themselves would take longer than the sweep.
+            var candidates: [EvictionClass: [DatapathConnection]] = [:]
+            let excess = count - limit / 16 * 11
+            visit(.all, &batch) { entry, batch in
+                guard let port = batch.view.port(entry.zone) else { return }
+                let tenant = batch.view.owner(of: entry, at: port).tenant
+                census[tenant, default: 0] += 1
+                if let rank = evictionRank(of: entry, at: port, &batch) {
+                    let key = EvictionClass(tenant: tenant, rank: rank, usedSecond: entry.used / 1_000_000_000)
+                    candidates[key, default: []].append(entry)
+                }
+            }
+            var left = count
+            if let largest = census.max(by: { ($0.value, $0.key.bits) < ($1.value, $1.key.bits) })?.key {
+                let classes = candidates.keys.filter { $0.tenant == largest }
+                    .sorted { ($0.rank, $0.usedSecond) < ($1.rank, $1.usedSecond) }
+                for entry in classes.compactMap({ candidates[$0] }).joined().prefix(excess) {
+                    remove(entry, &batch)
+                    left -= 1
+                }
+                census[largest, default: 0] -= count - left
+                // Eviction has fallen behind, so the datapath itself drops new connections.
+                if count > limit / 16 * 15 { state.shortages.note(Shortage(.conntrack, of: largest)) }
+            }
+            guard left > limit / 4 * 3 else { return ([], false) }
+            // One more tenant is assumed, which may still come.
+            let share = limit / 4 * 3 / (census.count + 1)
+            return (Set(census.filter { $0.value >= share }.keys), left > limit / 8 * 7)
+        }
+    }
+
+    private func evictionRank(of found: DatapathConnection, at port: PortIndex, _ batch: inout Batch) -> Int? {
+        let entry = found.label.isClient && found.label.isReservation ? followingRows(found, at: port, &batch) : found
+        // Only streams have records.
+        let sent = entry.label.isClient ? entry.tuple : entry.tuple.reversed
+        let isStream =
+            entry.tuple.ipProtocol == IPProtocol.udp
+            && state.liveRecord(of: sent, sentBy: batch.view.fabric.trackingID(of: port)) != nil
+        return Eviction.rank(entry.phase, isStream: isStream, idleNanoseconds: batch.now - min(batch.now, entry.used))
+    }
+}

@@ -1,0 +1,108 @@
+// SPDX-License-Identifier: Apache-2.0
+import Datapath
+import Fabric
+import FlowState
+import FlowTables
+import Simulation
+import Synchronization
+import Topology
+import Wire
+
+/// Changes to single entries, which packet threads make.
+extension ConnectionCollector {
+    /// Adds the reservation of a connection that rows own. Returns false if another connection has its tuple.
+    func reserve(_ reservation: DatapathConnection, now: UInt64) -> Bool {
+        if omissions.contains(.reservations) || tracker.add(reservation, now: now) { return true }
+        guard let old = tracker.find(reservation.tuple, in: reservation.zone, now: now), old.label.isClient,
+            old.label.isReservation || old.phase.hasEnded
+        else { return false }
+        if old.label.isReservation, old.translated == reservation.translated, !old.phase.hasEnded { return true }
+        tracker.remove(old)
+        return tracker.add(reservation, now: now)
+    }
+
+    /// Gives a packet that no entry has accepted the entry of its connection. Returns whether a zone has that connection now.
+    ///
+    /// - Parameter mayHaveEntry: whether to look for an entry even without a record. The kernel rejects segments outside the TCP
+    ///   window that it has seen, as after a packet that bypassed the zone.
+    func restore(for key: FlowKey, _ pass: TrackingPass, at port: Tag, mayHaveEntry: Bool, now: UInt64) -> Bool {
+        let (tuple, zone) = (key.tuple, pass.zone)
+        let record =
+            pass.kind == .sent
+            ? state.liveRecord(of: tuple, sentBy: port) : state.liveRecord(of: tuple, receivedBy: port)
+        guard record != nil || mayHaveEntry else { return false }
+        let wanted = record.map {
+            $0.key.owner == port ? DatapathConnection(client: $0, in: zone) : DatapathConnection(server: $0, in: zone)
+        }
+        if var entry = tracker.find(tuple, in: zone, now: now) {
+            // A reset outside the window may be forged.
+            if !pass.isRepeated, key.tcpFlags & (TCPFlags.ack | TCPFlags.rst) == TCPFlags.ack, !entry.phase.hasEnded {
+                if entry.phase.isHalfOpen { entry.phase = .open }
+                tracker.update(entry)
+            }
+            return !entry.phase.hasEnded
+        }
+        guard var wanted, !omissions.contains(wanted.label.isClient ? .clientRestore : .serverRestore) else {
+            return false
+        }
+        noticeFlush(now: now)
+        wanted.used = now
+        if wanted.phase.isHalfOpen, key.tcpFlags & TCPFlags.syn == 0 { wanted.phase = .open }
+        return tracker.add(wanted, now: now)
+    }
+
+    /// Reserves the connection of a reply that an earlier version's host has sent without NAT. Returns whether rows know it.
+    func reserve(forReply tuple: ConnectionTuple, in zone: UInt16, now: UInt64) -> Bool {
+        withBatch(now) { batch in
+            let rows = batch.view.fabric.routers.filter { $0.translation >= 0 }.compactMap {
+                state.translationRow(ofReply: tuple, zone: $0.tag, now: now)
+            }
+            return reservations(for: rows, in: [zone], &batch).contains {
+                $0.label.isClient && tracker.add($0, now: now)
+            }
+        }
+    }
+
+    /// Ends a client's entry whose server has changed, or hands it to rows.
+    func release(_ tuple: ConnectionTuple, in zone: UInt16, keepingConnection: Bool, now: UInt64) {
+        guard let entry = tracker.find(tuple, in: zone, now: now), entry.label.isClient, !entry.label.isReservation
+        else {
+            return
+        }
+        withBatch(now) { keepingConnection ? handOver(entry, &$0) : remove(entry, &$0) }
+    }
+
+    func publish(_ tuple: ConnectionTuple, in zone: UInt16, now: UInt64) {
+        guard let entry = tracker.find(tuple, in: zone, now: now), entry.label.isClient else { return }
+        withBatch(now) { publish(entry, &$0) }
+    }
+
+    /// Gives a new connection another source port, because its server has one with the same tuple. Returns the port.
+    func changeSourcePort(
+        of request: FlowKey, _ hints: [EntryQuery.Hint], isPublished: Bool, serverKey: UInt32, now: UInt64
+    ) -> UInt16? {
+        withBatch(now) { batch in
+            for hint in hints {
+                guard let zone = batch.view.zone(ofPort: hint.port), let owner = batch.view.port(zone),
+                    var entry = tracker.find(hint.tuple, in: zone, now: now), entry.label.isClient,
+                    entry.label.peer == serverKey, Transit.isEntry(entry.tuple.destination) == isPublished
+                else { continue }
+                // The server's entry is outdated instead, which the record corrects.
+                if entry.phase.isAnswered, !request.isSYN {
+                    publish(entry, &batch)
+                    return nil
+                }
+                let hasRecord = record(of: entry, at: owner, batch.view) != nil
+                tracker.remove(entry)
+                (entry.used, entry.phase) = (now, request.isSYN ? .synSent : .unanswered)
+                for attempt in 0..<UInt64(16) {
+                    entry.translated.sourcePort = Simulator.substitutePort(for: entry.tuple, attempt: now &+ attempt)
+                    guard tracker.add(entry, now: now) else { continue }
+                    if hasRecord { publish(entry, &batch) }
+                    return entry.translated.sourcePort
+                }
+            }
+            return nil
+        }
+    }
+}

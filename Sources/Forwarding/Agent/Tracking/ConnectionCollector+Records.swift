@@ -1,0 +1,279 @@
+// SPDX-License-Identifier: Apache-2.0
+import Datapath
+import Fabric
+import FlowState
+import FlowTables
+import Simulation
+import Synchronization
+import Topology
+import Wire
+
+/// Writes records. Only the host with the owner's entry does.
+extension ConnectionCollector {
+    /// Time for which the record of an ended connection is kept, so that it reaches all hosts.
+    private static let endedSeconds: UInt32 = 60
+
+    /// Rows learn of their own flows' packets within this time.
+    private static let rowLagNanoseconds: UInt64 = 5_000_000_000
+
+    /// In one batch. Keeps a SYN flood from delaying a barrier or the node's stop.
+    private static let maxHalfOpen = 16_384
+
+    func lifetime(of entry: DatapathConnection, for owner: ConnectionOwner) -> UInt64 {
+        state.lifetimes(in: owner.tenant).nanoseconds(in: entry.phase, isDNS: entry.label.isDNS)
+    }
+
+    /// A reservation with the phase and last use of its rows. The reservation itself sees only requests.
+    func followingRows(_ entry: DatapathConnection, at port: PortIndex, _ batch: inout Batch) -> DatapathConnection {
+        var current = entry
+        var rows = record(of: entry, at: port, batch.view)?.rows
+        if case .delivered(let path) = entry.route(from: port, &batch.simulator) { rows = path.rows }
+        let row = rows?.first { if case .translation = $0 { true } else { false } } ?? rows?.first
+        if let row, let life = state.life(of: row, now: batch.now) {
+            (current.phase, current.used) = (life.trackingPhase, max(entry.used, life.used))
+            // After a hand-over, the server's entry may still carry the replies. They pass the reservation, but not the rows.
+            if entry.used > life.used + Self.rowLagNanoseconds {
+                state.keepAlive(rows ?? [], used: entry.used, newEntries: &batch.entries)
+            }
+        } else {
+            // The rows have expired, or are still on another host.
+            current.phase = entry.tuple.ipProtocol == IPProtocol.tcp ? .synSent : .unanswered
+        }
+        return current
+    }
+
+    /// The live record of the entry's own connection.
+    func record(of entry: DatapathConnection, at port: PortIndex, _ view: View) -> StoredRecord? {
+        let record = state.record(EntryKey(owner: view.fabric.trackingID(of: port), entry.tuple))
+        return record.flatMap { !$0.value.phase.hasEnded && entry.isCopied(by: $0.value) ? $0 : nil }
+    }
+
+    /// Writes the record of a client's entry. Removes an entry that has lost its server, or that a new firewall denies.
+    func publish(_ found: DatapathConnection, _ batch: inout Batch) {
+        let (view, fabric) = (batch.view, batch.view.fabric)
+        // A closed zone has only copies of records, or entries that a flush has let in.
+        guard view.scope.hasRecords, let port = view.port(found.zone),
+            !state.isRestoring(fabric.ports[Int(port.value)].tunnelKey)
+        else { return }
+        guard found.isConsistent else { return remove(found, &batch) }
+        let entry = found.label.isReservation ? followingRows(found, at: port, &batch) : found
+        let key = EntryKey(owner: fabric.trackingID(of: port), entry.tuple)
+        if entry.phase.hasEnded {
+            if let known = state.record(key) { end(known, &batch) }
+            return
+        }
+        if entry.phase.isHalfOpen {
+            batch.halfOpen += 1
+            if batch.halfOpen > Self.maxHalfOpen { return }
+        }
+        let known = record(of: entry, at: port, view)
+        var record = known?.value
+        switch entry.route(from: port, &batch.simulator) {
+        case .delivered(let path):
+            record = makeRecord(of: entry, at: port, path, view)
+            // To a firewall that was added later, the connection is new.
+            if let known, known.value.path != record?.path, !entry.label.isReservation,
+                batch.simulator.isFiltered(entry.tuple, entry.label, from: port, knowing: known.rows)
+            {
+                return remove(entry, &batch)
+            }
+        case .retargeted where self.view.withLock({ $0.fabric === fabric && $0.keys[entry.zone] != nil }):
+            return dismiss(entry, at: port, &batch)
+        case .retargeted(let path): record = record ?? makeRecord(of: entry, at: port, path, view)
+        case .blocked: record = record ?? makeRecord(of: entry, at: port, nil, view)
+        }
+        guard var record else { return }
+        (record.phase, record.host) = (entry.phase, view.host)
+        record.lifetimeSeconds = UInt32(lifetime(of: entry, for: record.charged) / 1_000_000_000)
+        // A restore prefers the newer of two records with one server's tuple. The rival's connection may have ended unseen.
+        let rival = state.liveRecord(of: record.delivered.reversed, sentBy: record.server).flatMap {
+            $0.key != key && $0.used < entry.used && entry.phase.isAnswered ? $0.stamp : nil
+        }
+        batch.news.formUnion(state.publish(key, record, used: entry.used, after: rival, newEntries: &batch.entries))
+    }
+
+    /// - Parameter path: `nil` if it is unknown for now. The record then has what the entry itself tells.
+    func makeRecord(of entry: DatapathConnection, at port: PortIndex, _ path: Simulator.EntryPath?, _ view: View)
+        -> EntryRecord
+    {
+        let fabric = view.fabric
+        let server = path?.server ?? fabric.port(ofKey: entry.label.peer)
+        let isPublished = fabric.ports[Int(port.value)].isOutside && Transit.isEntry(entry.tuple.destination)
+        let claimant =
+            entry.label.isReservation
+            ? entry.label.peer : isPublished ? UInt32(view.scope.ownEntryNumber) : TrackingLabel.portClaimant
+        let rows = path?.rows ?? [.connection(entry.tuple, zone: fabric.device(of: port))]
+        let owner = fabric.owner(of: port, serving: server)
+        return EntryRecord(
+            translated: entry.translated, label: entry.label, phase: entry.phase,
+            lifetimeSeconds: UInt32(lifetime(of: entry, for: owner) / 1_000_000_000),
+            server: server.map(fabric.trackingID(of:)) ?? Tag(bits: 0), delivered: path?.delivered ?? entry.translated,
+            claimant: claimant, host: view.host, charged: owner, path: PackedPath(rows, after: entry.tuple))
+    }
+
+    func end(_ record: StoredRecord, _ batch: inout Batch) {
+        guard !record.value.phase.hasEnded else { return }
+        // A record that is about to expire everywhere needs no message.
+        let expiry = record.used + UInt64(record.value.lifetimeSeconds) * 1_000_000_000
+        if record.value.label.isDNS || (batch.now..<batch.now + StateLimits.comparedNanoseconds).contains(expiry) {
+            return
+        }
+        var ended = record.value
+        (ended.phase, ended.lifetimeSeconds) = (.closed, Self.endedSeconds)
+        _ = state.publish(record.key, ended, used: batch.now, newEntries: &batch.entries)
+    }
+
+    /// Removes an entry, and ends its record.
+    func remove(_ entry: DatapathConnection, _ batch: inout Batch) {
+        tracker.remove(entry)
+        guard entry.label.isClient, let port = batch.view.port(entry.zone),
+            let record = state.record(EntryKey(owner: batch.view.fabric.trackingID(of: port), entry.tuple))
+        else { return }
+        end(record, &batch)
+    }
+
+    /// A client that waits for data would never notice that its server is gone. It replies to a segment outside its window, and
+    /// the rows reset that reply.
+    private func dismiss(_ entry: DatapathConnection, at port: PortIndex, _ batch: inout Batch) {
+        guard entry.phase == .open || entry.phase == .closing else { return remove(entry, &batch) }
+        handOver(entry, &batch)
+        let (tuple, label) = (entry.tuple, entry.label)
+        let probe = Frame.tcp(
+            etherSource: label.nextHopMAC, etherDestination: label.clientMAC, source: tuple.destination,
+            destination: tuple.source,
+            sourcePort: tuple.destinationPort, destinationPort: tuple.sourcePort, flags: UInt8(TCPFlags.ack))
+        post(.emit([probe], port: batch.view.fabric.tag(port)))
+    }
+
+    // MARK: - Handing connections to rows
+
+    /// Makes the rows of a client's entry, and turns the entry into their reservation. Removes it if its path is unknown.
+    func handOver(_ entry: DatapathConnection, _ batch: inout Batch) {
+        guard let port = batch.view.port(entry.zone), !entry.phase.hasEnded else { return remove(entry, &batch) }
+        var record = record(of: entry, at: port, batch.view)?.value
+        switch entry.route(from: port, &batch.simulator) {
+        case .delivered(let path), .retargeted(let path?):
+            // An existing record has only the devices that have allowed the connection, unless it was written without a path.
+            let rows = record?.path.rows(after: entry.tuple) ?? []
+            if rows.count <= 1, path.rows.count > rows.count || record == nil,
+                record == nil || !batch.simulator.isFiltered(entry.tuple, entry.label, from: port, knowing: rows)
+            {
+                record = makeRecord(of: entry, at: port, path, batch.view)
+            }
+        case .retargeted(nil), .blocked: break
+        }
+        // Rows may never see the first reply.
+        record?.phase = entry.phase == .unanswered ? .answered : entry.phase
+        guard let record, adopt(EntryKey(owner: batch.view.fabric.trackingID(of: port), entry.tuple), record, &batch)
+        else { return remove(entry, &batch) }
+        var reservation = entry
+        reservation.label.peer = TrackingLabel.reservationPeer
+        tracker.update(reservation)
+    }
+
+    /// Returns false if there is no room for the rows.
+    func adopt(_ key: EntryKey, _ record: EntryRecord, _ batch: inout Batch) -> Bool {
+        guard
+            let news = state.adopt(
+                record.path.rows(after: key.tuple), phase: record.phase, owner: record.charged, now: batch.now,
+                newEntries: &batch.entries)
+        else { return false }
+        batch.news.formUnion(news)
+        let fabric = batch.view.fabric
+        if let server = fabric.port(ofKey: record.label.peer), case let host = fabric.ports[Int(server.value)].host,
+            host >= 0, let peer = batch.view.peers[fabric.hostNames[Int(host)]], !batch.urgent.contains(peer)
+        {
+            batch.urgent.append(peer)
+        }
+        guard batch.view.scope.hasRecords else { return true }
+        var reserved = record
+        (reserved.label.peer, reserved.claimant) = (TrackingLabel.reservationPeer, TrackingLabel.reservationPeer)
+        batch.news.formUnion(state.publish(key, reserved, used: batch.now, newEntries: &batch.entries))
+        return true
+    }
+
+    /// Empties the zones that their ports have left. A port that is still here without a zone needs rows.
+    func releaseDeparted(now: UInt64) {
+        guard view.withLock({ !$0.departed.isEmpty }) else { return }
+        let released = withBatch(now) { batch in
+            visit(.all, &batch) { entry, batch in
+                guard batch.view.departed[entry.zone] != nil else { return }
+                if entry.label.isClient, let port = batch.view.port(entry.zone), !entry.isFinishedQuery {
+                    if batch.view.scope.hasRecords, batch.view.fabric.isTrackable(port) {
+                        publish(entry, &batch)
+                    } else if !entry.label.isReservation {
+                        handOver(entry, &batch)
+                    }
+                }
+                tracker.remove(entry)
+            }
+            return batch.view.departed
+        }
+        for zone in released.keys { Sentinel.remove(from: zone, tracker, now: now) }
+        view.withLock { view in view.departed = view.departed.filter { released[$0.key] != $0.value } }
+    }
+
+    /// Answers another host's query, or one of a packet thread. Returns whether this host has the owner's port.
+    @discardableResult
+    package func answer(_ query: EntryQuery, now: UInt64) -> Bool {
+        withBatch(now) { batch in
+            var isFound = false
+            for hint in query.hints {
+                guard let zone = batch.view.zone(ofPort: hint.port),
+                    let entry = tracker.find(hint.tuple, in: zone, now: now),
+                    entry.label.isClient, !entry.phase.hasEnded
+                else { continue }
+                isFound = true
+                if query.handsOver, !entry.label.isReservation {
+                    handOver(entry, &batch)
+                } else {
+                    publish(entry, &batch)
+                }
+            }
+            // The owner's port may have moved to a kernel without zones.
+            guard !isFound, query.handsOver, let record = state.liveRecord(of: query.tuple, sentBy: query.sender),
+                record.value.isOwnedByEntry,
+                query.hints.contains(where: { batch.view.hasPortWithoutZone($0.port, record.key.owner) })
+            else { return isFound }
+            return adopt(record.key, record.value, &batch)
+        }
+    }
+}
+
+extension ConnectionCollector.View {
+    fileprivate func hasPortWithoutZone(_ key: UInt32, _ trackingID: Tag) -> Bool {
+        guard let port = fabric.port(ofKey: key), fabric.trackingID(of: port) == trackingID else { return false }
+        return fabric.ports[Int(port.value)].attachment == .local && zone(ofPort: key) == nil
+    }
+}
+
+extension DatapathConnection {
+    /// The owner's entry that a record describes.
+    init(client record: StoredRecord, in zone: UInt16) {
+        self.init(
+            zone: zone, record.key.tuple, translated: record.value.translated, record.value.label, used: record.used)
+        // A reservation sees no replies, so it could never complete a handshake.
+        if !label.isReservation { phase = record.value.phase }
+    }
+
+    /// The server's entry that a record describes.
+    init(server record: StoredRecord, in zone: UInt16) {
+        var label = TrackingLabel(isClient: false, peer: record.value.claimant)
+        label.isDNS = record.value.label.isDNS
+        self.init(zone: zone, record.value.delivered, translated: record.value.delivered, label, used: record.used)
+        if !label.isReservation { phase = record.value.phase }
+    }
+
+    func isCopied(by record: EntryRecord) -> Bool {
+        (translated, label.peer, label.target) == (record.translated, record.label.peer, record.label.target)
+    }
+
+    /// An answered DNS query isn't worth a record.
+    var isFinishedQuery: Bool { label.isDNS && phase.isAnswered && !label.isReservation }
+
+    /// False if two threads committed different servers at once: the first sets the NAT, and the last the label.
+    fileprivate var isConsistent: Bool {
+        label.target == 0
+            || label.target == TrackingLabel.hash(ofTarget: translated.destination, port: translated.destinationPort)
+    }
+}

@@ -1,0 +1,129 @@
+// SPDX-License-Identifier: Apache-2.0
+import Datapath
+import Fabric
+import FlowState
+import FlowTables
+import Simulation
+import Synchronization
+import Topology
+import Wire
+
+/// Sweeps read the entries in use. Reviews read all, and find those that have vanished.
+extension ConnectionCollector {
+    private static let sweepInterval: UInt64 = 750_000_000
+    private static let reviewInterval: UInt64 = 30_000_000_000
+    /// An entry's record is checked again once its last packet is so much newer.
+    private static let refreshInterval: UInt64 = 1_500_000_000
+    /// A UDP session gets a record if it is used again after this time. Most are a single exchange.
+    private static let streamNanoseconds: UInt64 = 1_000_000_000
+
+    func sweep(_ scope: TrackerSweep, _ progress: inout Progress, now: UInt64) {
+        progress.nextSweep = now &+ Self.sweepInterval
+        let withQuotas = state.tenantsWithQuotas
+        var (seen, count): (Set<Tag>, UInt64) = ([], 0)
+        withBatch(now) { batch in
+            visit(scope, &batch) { entry, batch in
+                count += 1
+                guard batch.view.keys[entry.zone] != nil, let port = batch.view.port(entry.zone) else {
+                    // An earlier run has left the entry. The view may be older than the entry, though.
+                    if view.withLock({ ($0.keys[entry.zone] ?? $0.departed[entry.zone]) == nil }) {
+                        tracker.remove(entry)
+                    }
+                    return
+                }
+                guard enforceLifetime(of: entry, at: port, &batch), entry.label.isClient else { return }
+                guard batch.view.scope.hasRecords else {
+                    if !entry.label.isReservation { handOver(entry, &batch) }
+                    return
+                }
+                let key = EntryKey(owner: batch.view.fabric.trackingID(of: port), entry.tuple)
+                let name = Tag.entry(key.tuple, sentBy: key.owner)
+                if scope == .all { seen.insert(name) }
+                if let known = state.record(key), !known.value.phase.hasEnded {
+                    if scope == .all || !entry.isCopied(by: known.value) || known.value.phase != entry.phase
+                        || entry.used > known.used + Self.refreshInterval
+                    {
+                        publish(entry, &batch)
+                    }
+                } else if entry.tuple.ipProtocol == IPProtocol.tcp || entry.label.isReservation {
+                    if !entry.phase.hasEnded, entry.phase.isAnswered { progress.young.append(entry) }
+                } else if !entry.label.isDNS {
+                    let first = progress.firstUse[name] ?? entry.used
+                    progress.firstUse[name] = first
+                    if entry.used >= first + Self.streamNanoseconds
+                        || withQuotas.contains(batch.view.owner(of: entry, at: port).tenant)
+                    {
+                        publish(entry, &batch)
+                    }
+                }
+            }
+        }
+        guard scope == .all else { return }
+        progress.firstUse = progress.firstUse.filter { seen.contains($0.key) }
+        // Only reviews expire idle entries. They may take a twentieth of the time, at 2.5 microseconds an entry.
+        let shortest = view.withLock { $0.fabric }.topology.settings.values.flatMap(\.lifetimes.values).min()
+        let wanted = min(Self.reviewInterval, shortest.map { UInt64($0) * 250_000_000 } ?? .max)
+        progress.nextReview = now &+ max(wanted, min(count * 50_000, Self.reviewInterval))
+        noticeFlush(inAllZones: true, now: now)
+        endVanished(except: seen, progress, now: now)
+    }
+
+    /// Removes an entry whose lifetime is over, and parks one that the table would drop too early. Returns whether it stays.
+    private func enforceLifetime(of entry: DatapathConnection, at port: PortIndex, _ batch: inout Batch) -> Bool {
+        var current = entry
+        if entry.label.isClient, entry.label.isReservation { current = followingRows(entry, at: port, &batch) }
+        let lifetime = lifetime(of: current, for: batch.view.owner(of: entry, at: port))
+        if batch.now > current.used + lifetime
+            || entry.label.isClient && entry.label.isReservation && current.phase.hasEnded
+        {
+            remove(entry, &batch)
+            return false
+        }
+        if entry.isIdle(now: batch.now),
+            UInt64(entry.timeoutSeconds) * 1_000_000_000 < lifetime + current.used - entry.used
+        {
+            tracker.park(current, now: batch.now)
+        }
+        return true
+    }
+
+    func publishYoung(_ progress: inout Progress, now: UInt64) {
+        if progress.young.isEmpty { return }
+        withBatch(now) { batch in
+            for young in exchange(&progress.young, with: []) {
+                if let entry = tracker.find(young.tuple, in: young.zone, now: now), entry.label.isClient {
+                    publish(entry, &batch)
+                }
+            }
+        }
+    }
+
+    /// Ends the records of open zones that have no entry. Sweeps skip idle entries, so they miss a server's reset. And a host
+    /// that was away may bring back the record of a connection that has ended since.
+    private func endVanished(except seen: Set<Tag>, _ progress: Progress, now: UInt64) {
+        withBatch(now) { batch in
+            let incomplete = batch.view.closed.union(progress.barriers.flatMap(\.zones.keys))
+            let zones = batch.view.zonesByTrackingID(batch.view.keys.keys.filter { !incomplete.contains($0) })
+            let vanished = state.records { key, record in
+                !record.phase.hasEnded && zones[key.owner] != nil
+                    && !seen.contains(.entry(key.tuple, sentBy: key.owner))
+            }
+            for record in vanished {
+                guard let zone = zones[record.key.owner], tracker.find(record.key.tuple, in: zone, now: now) == nil
+                else { continue }
+                end(record, &batch)
+            }
+        }
+    }
+}
+
+extension ConnectionCollector.View {
+    /// Whom an entry counts against, and whose lifetimes it has.
+    func owner(of entry: DatapathConnection, at port: PortIndex) -> ConnectionOwner {
+        fabric.owner(of: port, serving: entry.label.isClient ? fabric.port(ofKey: entry.label.peer) : nil)
+    }
+
+    func zonesByTrackingID(_ zones: some Sequence<UInt16>) -> [Tag: UInt16] {
+        Dictionary(zones.compactMap { zone in port(zone).map { (fabric.trackingID(of: $0), zone) } }) { $1 }
+    }
+}

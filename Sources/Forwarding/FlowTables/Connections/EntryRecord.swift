@@ -1,0 +1,120 @@
+// SPDX-License-Identifier: Apache-2.0
+import Wire
+
+/// Names the entry of a connection's owner.
+package struct EntryKey: Hashable, Sendable {
+    /// The owner's port, by ``Fabric/trackingID(of:)``.
+    package var owner: Tag
+    /// The tuple of requests as the owner's port sends them.
+    package var tuple: ConnectionTuple
+
+    package init(owner: Tag, _ tuple: ConnectionTuple) { (self.owner, self.tuple) = (owner, tuple) }
+}
+
+/// The replicated copy of an owner's conntrack entry, from which both ends' zones are restored. Only the owner's host writes it.
+/// No packet that a datapath can track is ever translated by it.
+package struct EntryRecord: Equatable, Sendable {
+    /// The tuple of requests after the entry's NAT.
+    package var translated: ConnectionTuple
+    package var label: TrackingLabel
+    package var phase: TrackingPhase
+    package var lifetimeSeconds: UInt32
+    /// The server's port, the tuple of requests there, and the ``TrackingPass/claimant`` of its entry.
+    package var server: Tag
+    package var delivered: ConnectionTuple
+    package var claimant: UInt32
+    /// The host that wrote the record, and whose quotas it counts against there.
+    package var host: Tag
+    package var charged: ConnectionOwner
+    package var path: PackedPath
+
+    package init(
+        translated: ConnectionTuple, label: TrackingLabel, phase: TrackingPhase, lifetimeSeconds: UInt32, server: Tag,
+        delivered: ConnectionTuple, claimant: UInt32, host: Tag, charged: ConnectionOwner, path: PackedPath
+    ) {
+        (self.translated, self.label, self.phase, self.lifetimeSeconds) = (translated, label, phase, lifetimeSeconds)
+        (self.server, self.delivered, self.claimant) = (server, delivered, claimant)
+        (self.host, self.charged, self.path) = (host, charged, path)
+    }
+
+    /// Whether the connection is alive, and rows don't own it.
+    package var isOwnedByEntry: Bool { !phase.hasEnded && !label.isReservation }
+}
+
+/// The rows that the devices on a connection's path would keep. Each tuple is stored by its difference from the one before.
+package struct PackedPath: Equatable, Sendable {
+    package private(set) var bytes: [UInt8]
+
+    /// - Parameter first: the tuple that the connection begins with.
+    package init(_ rows: [PathRow], after first: ConnectionTuple) {
+        var (out, last) = (ByteWriter(), first)
+        for row in rows {
+            out.number(row.zone.bits)
+            out.tuple(row.tuple, after: exchange(&last, with: row.tuple))
+            if case .translation(let use) = row {
+                out.flag(true)
+                out.tuple(use.reply.reversed, after: exchange(&last, with: use.reply.reversed))
+            } else {
+                out.flag(false)
+            }
+        }
+        bytes = out.finish()
+    }
+
+    package init(bytes: [UInt8]) { self.bytes = bytes }
+
+    /// Stops at a damaged row.
+    package func rows(after first: ConnectionTuple) -> [PathRow] {
+        var (reader, last, rows) = (ByteReader(bytes), first, [PathRow]())
+        while !reader.isAtEnd, let row = try? Self.read(&reader, &last) { rows.append(row) }
+        return rows
+    }
+
+    private static func read(_ reader: inout ByteReader, _ last: inout ConnectionTuple) throws(MalformedBytes)
+        -> PathRow
+    {
+        let zone = Tag(bits: try reader.number())
+        let original = try reader.tuple(after: last)
+        last = original
+        guard try reader.flag() else { return .connection(original, zone: zone) }
+        last = try reader.tuple(after: original)
+        return .translation(
+            TranslationUse(zone: zone, original: original, reply: last.reversed, isNew: false, isReturn: false))
+    }
+}
+
+extension ByteWriter {
+    /// Writes one bit for each address and port that differs from those of `last`, and then these.
+    package mutating func tuple(_ tuple: ConnectionTuple, after last: ConnectionTuple) {
+        let differs = [
+            tuple.source != last.source, tuple.destination != last.destination, tuple.sourcePort != last.sourcePort,
+            tuple.destinationPort != last.destinationPort,
+        ]
+        number(differs.reversed().reduce(UInt8(0)) { $0 << 1 | ($1 ? 1 : 0) })
+        if differs[0] { address(tuple.source) }
+        if differs[1] { address(tuple.destination) }
+        if differs[2] { number(tuple.sourcePort) }
+        if differs[3] { number(tuple.destinationPort) }
+    }
+}
+
+extension ByteReader {
+    package mutating func tuple(after last: ConnectionTuple) throws(MalformedBytes) -> ConnectionTuple {
+        var tuple = last
+        let differs: UInt8 = try number()
+        if differs & 1 != 0 { tuple.source = try address() }
+        if differs & 2 != 0 { tuple.destination = try address() }
+        if differs & 4 != 0 { tuple.sourcePort = try number() }
+        if differs & 8 != 0 { tuple.destinationPort = try number() }
+        return tuple
+    }
+}
+
+extension Tag {
+    /// The record of the connection to which a port's packets with this tuple belong, in either role.
+    ///
+    /// - Parameter port: by ``Fabric/trackingID(of:)``.
+    package static func entry(_ tuple: ConnectionTuple, sentBy port: Tag) -> Tag {
+        Tag(bits: mix(tuple.directedHash(0xe417_0000_0000_0043), port.bits))
+    }
+}

@@ -1,0 +1,68 @@
+// SPDX-License-Identifier: Apache-2.0
+import Fabric
+import FlowTables
+import Topology
+import Wire
+
+/// Packets that concern an entry's connection but can't pass its zone: ICMP errors, replies of devices, and traces. They are
+/// simulated as if the rows of its record existed. They get no flow, and teach nothing about the connection.
+extension Simulator {
+    @inline(__always)
+    mutating func knownConnection(_ tuple: ConnectionTuple, zone: Tag, flags: UInt16) -> ConnectionMatch? {
+        (borrowed.isEmpty ? nil : borrowedConnection(tuple, zone)) ?? state.connection(tuple, zone: zone, flags: flags)
+    }
+
+    @inline(__always)
+    mutating func knownTranslation(_ tuple: ConnectionTuple, zone: Tag) -> TranslationMatch? {
+        if let match = borrowed.isEmpty ? nil : borrowedTranslation(tuple, zone) { return match }
+        let match = state.translation(tuple, zone: zone)
+        // A connection whose source port was refused begins again.
+        return !takenPorts.isEmpty && takenPorts.contains(match?.reply.destinationPort ?? 0) ? nil : match
+    }
+
+    @inline(never)
+    private mutating func borrowedConnection(_ tuple: ConnectionTuple, _ zone: Tag) -> ConnectionMatch? {
+        for case .connection(let own, zone) in borrowed where own == tuple || own == tuple.reversed {
+            return ConnectionMatch(isReturn: own != tuple)
+        }
+        return nil
+    }
+
+    @inline(never)
+    private mutating func borrowedTranslation(_ tuple: ConnectionTuple, _ zone: Tag) -> TranslationMatch? {
+        for case .translation(let use) in borrowed
+        where use.zone == zone && (use.original == tuple || use.reply == tuple) {
+            return TranslationMatch(
+                original: use.original, reply: use.reply, side: use.original == tuple ? .original : .reply)
+        }
+        return nil
+    }
+
+    /// Walks a packet with the rows of the connection in which a port sends packets with a tuple.
+    mutating func walk(_ packet: borrowing SimulatedPacket, at port: PortIndex, borrowingFor tuple: ConnectionTuple) {
+        if let (key, record) = state.record(of: tuple, sentBy: fabric.trackingID(of: port)), record.isOwnedByEntry {
+            borrowed = record.path.rows(after: key.tuple)
+        }
+        walk(packet, at: port)
+        returnBorrowedRows()
+    }
+
+    mutating func returnBorrowedRows() {
+        if borrowed.isEmpty { return }
+        borrowed = []
+        (verdict.isCacheable, verdict.hasBorrowedRows) = (false, true)
+        verdict.learned.removeAll(where: \.isOfConnection)
+        (verdict.connections, verdict.translations) = ([], [])
+    }
+
+    /// For an ICMP error about TCP or UDP: the tuple of the packets that the error's sender has in that connection.
+    package static func tupleOfErrorSender(_ packet: borrowing SimulatedPacket) -> ConnectionTuple? {
+        let isV6 = packet.key.etherType == EtherType.ipv6
+        guard packet.key.ipProtocol == (isV6 ? IPProtocol.icmpv6 : IPProtocol.icmp),
+            isError(UInt8(truncatingIfNeeded: packet.key.sourcePort), isV6),
+            let (quoted, _) = quotedTuple(packet, isV6),
+            quoted.ipProtocol == IPProtocol.tcp || quoted.ipProtocol == IPProtocol.udp
+        else { return nil }
+        return quoted.reversed
+    }
+}

@@ -1,0 +1,79 @@
+// SPDX-License-Identifier: Apache-2.0
+import Fabric
+import FlowTables
+import Topology
+import Wire
+
+/// What a trace says about connection tracking.
+extension Simulator {
+    /// Traces a packet by rows, and adds lines that say who would track its connection, and whether there is room for it.
+    package mutating func trace(_ packet: borrowing SimulatedPacket, at port: PortIndex) {
+        let (explanation, refusal) = explainTracking(packet, at: port)
+        isTracing = true
+        if packet.key.isTrackable, !packet.key.isSYN {
+            walk(packet, at: port, borrowingFor: packet.key.tuple)
+        } else {
+            walk(packet, at: port)
+        }
+        if let explanation { note("path", Int(port.value), explanation) }
+        let owner = chargedOwner(at: port)
+        if let refusal, verdict.beginsConnection { noteRefusal(refusal, at: port) }
+        for learned in verdict.learned where verdict.drop != .noRoom {
+            let isNew = learned.isOfConnection && verdict.beginsConnection && explanation?.hasPrefix("fast") != true
+            guard isNew || !learned.isOfConnection, let shortage = state.shortage(for: learned, owner: owner) else {
+                continue
+            }
+            if learned.isNeededToForward {
+                noteRefusal(shortage, at: port)
+            } else {
+                note("limit", Int(port.value), "not remembered: the tenant has reached \(shortage.resource.limit)")
+            }
+        }
+        isTracing = false
+    }
+
+    private mutating func noteRefusal(_ shortage: Shortage, at port: PortIndex) {
+        note("limit", Int(port.value), "the tenant has reached \(shortage.resource.limit)")
+        (verdict.outputs, verdict.packets, verdict.drop) = ([], [], nil)
+        drop(.noRoom, at: port.value)
+    }
+
+    /// Whom the connection of the last simulated packet counts against.
+    package mutating func chargedOwner(at port: PortIndex) -> ConnectionOwner {
+        // The packet may be on its way back from a service.
+        let sender = ingress ?? port
+        return fabric.owner(
+            of: sender, serving: portRecords[Int(sender.value)].side == .outside ? soleDelivery?.port : nil)
+    }
+
+    private mutating func explainTracking(_ packet: borrowing SimulatedPacket, at port: PortIndex) -> (
+        text: String?, refusal: Shortage?
+    ) {
+        walk(packet, at: port)
+        guard !verdict.outputs.isEmpty, !verdict.connections.isEmpty || !verdict.translations.isEmpty else {
+            return (nil, nil)
+        }
+        var obstacle: TrackingObstacle?
+        if !packet.key.isTrackable {
+            obstacle = .otherPacket
+        } else if let zone = scope.zones[portRecords[Int(port.value)].tag] {
+            obstacle = attempt(packet, at: port, zone, Assumption(role: .opening))
+            if let shortage = verdict.shortage { return (nil, shortage) }
+            if obstacle == nil, verdict.tracking == nil { obstacle = .equalRoutes }
+        } else if !scope.missingKernelFeatures.isEmpty, fabric.isTrackable(port) {
+            let features = scope.missingKernelFeatures.joined(separator: " and ")
+            return ("slow path: the node tracks the connection, because this host's kernel lacks \(features)", nil)
+        } else {
+            obstacle = scope.isAllowed ? .port : .oldFormat
+        }
+        if let obstacle { return ("slow path: the node tracks the connection, because \(obstacle.rawValue)", nil) }
+        var detail = ""
+        if !verdict.logs.isEmpty {
+            detail = ", and the node logs its first packet"
+        } else if !verdict.isCacheable {
+            let isBalanced = verdict.learned.contains { if case .balance = $0 { true } else { false } }
+            detail = isBalanced ? ", and the node chooses its pool member" : ", and the node counts it for a quota"
+        }
+        return ("fast path: the datapath tracks the connection" + detail, nil)
+    }
+}

@@ -1,0 +1,172 @@
+// SPDX-License-Identifier: Apache-2.0
+import Agent
+import Datapath
+import Fabric
+import FlowState
+import FlowTables
+import Gossip
+import Simulation
+import Synchronization
+import Topology
+import Wire
+
+/// What a node's services do around its packet thread and collector.
+extension TrackingCluster {
+    /// How a node goes away.
+    enum Outage: CaseIterable {
+        /// The kernel datapath keeps its flows and entries. The node is stopped, or killed.
+        case kernelStop, kernelCrash
+        /// The userspace datapath's stand-in forwards until the next node starts with an empty table.
+        case userspaceStop
+        case userspaceCrash
+    }
+
+    private var peers: [String: PeerID] { Dictionary(uniqueKeysWithValues: hosts.map { ($0.name, $0.id) }) }
+
+    /// A crash loses the whole journal, which is the worst that its last 100 ms can be.
+    func interrupt(_ host: FlowHost, by outage: Outage, milliseconds: UInt64) {
+        guard let node = host.node else { return }
+        host.journal = nil
+        if outage == .kernelStop || outage == .userspaceStop {
+            if outage == .userspaceStop { host.datapath.tracker.retire() }
+            node.thread.post(.reportUse(nil))
+            node.thread.wake(host.datapath)
+            if bug != .stopsWithoutSweep { node.collector.collectAll(isLast: true, now: now) }
+            host.journal = (node.table.allRows(now: now), now)
+        }
+        if outage == .userspaceCrash { host.datapath.removeAll() }
+        losesDatapath[host.number] = outage == .userspaceStop
+        node.table.onEntryQuery(nil)
+        (host.node, host.datapath.handler) = (nil, nil)
+        events.add(.start(host), at: now + milliseconds * FlowWorld.millisecond)
+    }
+
+    func flush(_ host: FlowHost) { host.datapath.tracker.sweep(.all, now: now, host.datapath.tracker.remove) }
+
+    func start(_ host: FlowHost) {
+        host.life += 1
+        if losesDatapath.removeValue(forKey: host.number) == true { host.datapath.removeAll() }
+        let node = FlowNode(
+            host, topology: host.topology, peers: peers, clock: { [clock] in clock.now }, wall: host.wall, seed: 1,
+            lifetimes: [:], omitting: bug?.omissions ?? [])
+        (host.node, host.datapath.handler, timers[host.number]) = (node, node.thread, Timers())
+        var news: Set<Tag> = []
+        if let (rows, time) = host.journal { try? node.table.read(rows, older: now - time, now: now, &news) }
+        if bug != .neverAnswers {
+            node.table.onEntryQuery { [clock, collector = node.collector] in collector.answer($0, now: clock.now) }
+        }
+        node.table.onRecordRequests { [notes = node.notes] in notes.wakesCollector.withLock { $0 = true } }
+        applyQuotas(host)
+        // Blocks of an earlier run rest, because its rows may be lost.
+        let block = UInt32(64 + 3 * host.life + host.number)
+        node.table.withPorts { [now] ports in
+            for tenant in TrackingNetwork.tenants {
+                for address in Transit.families.map({ TrackingNetwork.address(TrackingNetwork.uplink, 1, $0) }) {
+                    let router = Tag.router(DevicePath(tenant: tenant, name: "front"))
+                    ports.set(TranslationPorts.Key(zone: router, address: address), [block], now: now)
+                }
+            }
+        }
+        let inherited = host.datapath.inherited
+        publish(host, changed: [])
+        node.thread.post(.inherit(inherited))
+        node.thread.wake(host.datapath)
+        node.collector.settle()
+        for other in hosts where other !== host { other.node?.replication.began(host.id) }
+        events.add(.adopt(host, life: host.life), at: now + 20 * FlowWorld.millisecond)
+    }
+
+    func applyQuotas(_ host: FlowHost) {
+        let bounds = ConnectionBounds(perPort: 20_000, perTenant: .max)
+        let quotas = Dictionary(uniqueKeysWithValues: countedTenants.map { (Tag.tenant($0), bounds) })
+        host.node?.table.set(connections: quotas, translations: quotas, lifetimes: [:])
+    }
+
+    /// Applies the current topology, as ``Agent/apply(_:beforeForwarding:)`` does.
+    func adopt(_ host: FlowHost) {
+        guard let node = host.node, host.topology.revision != topology.revision else { return }
+        let before = Fabric(host.topology, localHost: host.name)
+        host.topology = Self.derive(topology, on: host.name)
+        let difference = TopologyDifference(from: before.topology, to: host.topology)
+        publish(host, changed: difference.tags(from: before.topology, to: host.topology))
+        let endings = before.endings(by: difference, to: host.topology, node.table)
+        if !difference.pools.isEmpty { node.collector.requestReview() }
+        node.collector.end(bug == .endingsIgnored ? [] : endings, in: before, now: now)
+        node.thread.post(.invalidate(node.table.end(endings, now: now)))
+        node.thread.wake(host.datapath)
+        node.collector.settle()
+    }
+
+    private func publish(_ host: FlowHost, changed: Set<Tag>) {
+        guard let node = host.node else { return }
+        let fabric = Fabric(host.topology, localHost: host.name)
+        var scope = TrackingPlan(fabric, bound: fabric.localPorts.map(fabric.path)).scope
+        if bug == .entryHostsConfused {
+            scope.entryHosts = scope.entryHosts.mapValues { .init(name: $0.name, number: scope.ownEntryNumber) }
+        }
+        let others = peers.filter { $0.value != host.id }
+        node.collector.follow(fabric, scope, node.replication, peers: others, now: now)
+        let old = timers[host.number]?.scope ?? scope
+        timers[host.number]?.scope = scope
+        let epoch = FlowNode.epoch(host, host.topology, node.replication, others, tracking: scope, fabric: fabric)
+        node.thread.post(.epoch(epoch, changed: changed.union(scope.changes(from: old, localPorts: []))))
+        node.thread.wake(host.datapath)
+    }
+
+    /// Compares two tables. They fit into one answer.
+    func compare(_ host: FlowHost, with other: FlowHost, isFull: Bool) {
+        guard let own = host.node else { return }
+        guard let theirs = other.node, cutOff !== host, cutOff !== other else {
+            if isFull { events.add(.compare(host, with: other, isFull: true), at: now + FlowWorld.second) }
+            return
+        }
+        var news: (own: Set<Tag>, theirs: Set<Tag>) = ([], [])
+        do {
+            let question = own.table.question(isFull: isFull, now: now)
+            let answer = try StateTable.read(answer: theirs.table.answer(question, from: 0, now: now))
+            try own.table.merge(answer.rows, now: now, &news.own)
+            for rows in own.table.offers(for: answer, now: now) { try theirs.table.merge(rows, now: now, &news.theirs) }
+        } catch { preconditionFailure("\(error)") }
+        if isFull { own.replication.comparedInFull(with: other.id, now: now) }
+        own.notes.messages.withLock { [news] in $0.append(.invalidate(news.own)) }
+        theirs.notes.messages.withLock { [news] in $0.append(.invalidate(news.theirs)) }
+    }
+
+    var isRestoring: Bool {
+        hosts.contains { host in
+            host.topology.ports.values.contains { host.node?.table.isRestoring($0.tunnelKey) == true }
+        }
+    }
+
+    /// Whether an entry at a client's port owns a connection.
+    func hasEntry(_ tuple: ConnectionTuple, at client: PortPath) -> Bool {
+        guard let host = host(of: client), let zone = timers[host.number]?.scope.zones[.port(client)] else {
+            return false
+        }
+        return host.datapath.tracker.find(tuple, in: zone, now: now)?.label.isReservation == false
+    }
+
+    /// Whether a table outside these hosts describes a connection.
+    ///
+    /// - Parameter seen: its requests as the server gets them.
+    func hasCopy(
+        of tuple: ConnectionTuple, _ seen: ConnectionTuple, isEntry: Bool, tenant: String, outside lost: [FlowHost]
+    ) -> Bool {
+        let devices = Set(
+            topology.bridges.keys.filter { $0.tenant == tenant }.map(Tag.bridge)
+                + topology.routers.keys.filter { $0.tenant == tenant }.map(Tag.router))
+        return hosts.filter { host in !lost.contains { $0 === host } }.compactMap(\.node?.table).contains { table in
+            let records = table.records { key, record in
+                key.tuple == tuple && record.delivered == seen && record.isOwnedByEntry
+                    && record.charged.tenant == .tenant(tenant) && !record.phase.hasEnded
+            }
+            let rows = table.translations(limit: 1) {
+                devices.contains($0.zone) && $0.reply == seen.reversed && !$0.life.isFinished && $0.stamp != .none
+            }
+            let plain = table.connections(limit: 1) {
+                devices.contains($0.zone) && $0.tuple == seen && seen == tuple && $0.stamp != .none
+            }
+            return isEntry ? !records.isEmpty : !rows.isEmpty || !plain.isEmpty
+        }
+    }
+}

@@ -1,0 +1,203 @@
+// SPDX-License-Identifier: Apache-2.0
+import Agent
+import TestSupport
+import Topology
+import Wire
+
+/// What happens to the cluster while connections are open.
+extension TrackingWorld {
+    private enum Disturbance: CaseIterable {
+        case pause, silence, weather, rules, pool, burst, capture, quota, replacement
+        case move, outage, flush, partition
+    }
+
+    func disturb() {
+        // Those that move state come twice as often.
+        let kind = pick(Disturbance.allCases + [.move, .outage])
+        // Half of them hit an end of a young connection.
+        var machine = pick(machines)
+        if Bool.random(using: &random), let one = connections.last, let server = one.seen?.port {
+            machine = pick([one.client, server])
+        }
+        let host = cluster.host(of: machine) ?? pick(cluster.hosts)
+        // A second failure before the first is over may lose both copies of any state.
+        if [.move, .outage, .flush, .partition, .replacement, .burst, .rules].contains(kind) { awaitSteadiness() }
+        counts["\(kind)", default: 0] += 1
+        say("! \(kind): \(host.name), \(machine)")
+        switch kind {
+        case .pause: cluster.wait(milliseconds: pick(100..<2000))
+        case .silence: cluster.wait(milliseconds: pick([15_000, 45_000, 45_000, 150_000]))
+        case .weather: cluster.loss = pick([(0, 0), (0, 0), (0, 10), (5, 5)])
+        case .rules:
+            openPort ^= 1
+            change { $0.securityGroups = TrackingNetwork.topology(open: openPort).securityGroups }
+            awaitSteadiness()
+        case .pool:
+            let pool = DevicePath(tenant: machine.device.tenant, name: "p")
+            let (place, weight) = (pick([0, 1, 3, 4]), pick(0...UInt16(2)))
+            change { $0.pools[pool]?.members[place].weight = weight }
+        case .burst: if nextPort < 50_000 { burst() }
+        case .capture: if !machine.isOutside { toggleCapture(at: machine) }
+        case .quota: cluster.countedTenants.formSymmetricDifference([machine.device.tenant])
+        case .replacement: replace(machine)
+        case .move: if !machine.isOutside { rebind(machine, host: pick(cluster.hosts).name) }
+        case .outage: interrupt(host)
+        case .flush:
+            excuseUnreplicated(on: host, outside: [])
+            cluster.flush(host)
+            unnoticedFlush = (
+                host, cluster.now + ConnectionCollector.stepInterval, host.node?.collector.counters.flushes
+            )
+        case .partition: partition(host, evacuating: machine)
+        }
+        tellState()
+    }
+
+    private func awaitSteadiness() {
+        while !cluster.isSteady || cluster.isRestoring || cluster.now < unnoticedFlush?.until ?? 0 {
+            cluster.wait(milliseconds: 10)
+        }
+    }
+
+    private func change(_ edit: (inout Topology) -> Void) {
+        cluster.change(within: pick([0, 5, 40]), edit)
+        unsteadyUntil = max(unsteadyUntil, cluster.now + 40 * FlowWorld.millisecond)
+    }
+
+    private func rebind(_ machine: PortPath, host: String?, interface: String? = nil) {
+        guard let host, let interface = interface ?? cluster.topology.ports[machine]?.interface else { return }
+        change { $0.ports[machine]?.attachment = .exterior(host: host, interface: interface) }
+    }
+
+    private func toggleCapture(at machine: PortPath) {
+        capturedPort = capturedPort == nil ? machine : nil
+        change { topology in
+            for path in topology.mirrors.keys { topology.mirrors[path] = nil }
+            guard capturedPort != nil else { return }
+            var mirror = Mirror(
+                path: Captures.mirror(1, at: machine, isInward: false), target: .capture(1, isInward: false))
+            (mirror.sources, mirror.direction) = (["\(machine.device.name)/\(machine.name)"], .out)
+            topology.mirrors[mirror.path] = mirror
+        }
+    }
+
+    private func interrupt(_ host: FlowHost) {
+        let (outage, milliseconds) = (pick(TrackingCluster.Outage.allCases), pick([0, 100, 800] as [UInt64]))
+        say("  \(outage) for \(milliseconds) ms")
+        if outage == .userspaceCrash || outage == .kernelCrash {
+            excuseUnreplicated(on: host, outside: [host], keepsEntries: outage == .kernelCrash)
+        }
+        cluster.interrupt(host, by: outage, milliseconds: milliseconds)
+        // A new node refuses what it can't know until it has compared its tables.
+        unsteadyUntil = max(unsteadyUntil, cluster.now + (milliseconds + 300) * FlowWorld.millisecond)
+    }
+
+    /// A host's gossip fails for longer than a barrier waits, and a workload leaves it meanwhile.
+    private func partition(_ host: FlowHost, evacuating machine: PortPath) {
+        guard !machine.isOutside, let other = cluster.hosts.first(where: { $0 !== host }) else { return }
+        excuseUnreplicated(on: host, outside: [host]) { $0.client == machine || $0.seen?.port == machine }
+        cluster.cutOff = host
+        rebind(machine, host: other.name)
+        cluster.wait(milliseconds: 1200)
+        cluster.cutOff = nil
+        cluster.wait(milliseconds: 300)
+    }
+
+    // MARK: - Excuses
+
+    /// Gives up the connections whose state is only on a host that is about to lose it.
+    ///
+    /// - Parameters:
+    ///   - lost: the hosts whose tables don't count.
+    ///   - keepsEntries: whether the datapath's entries survive, so that only rows are lost.
+    private func excuseUnreplicated(
+        on host: FlowHost, outside lost: [FlowHost], keepsEntries: Bool = false,
+        where isMeant: (Connection) -> Bool = { _ in true }
+    ) {
+        for one in connections where isMeant(one) {
+            guard let seen = one.seen?.tuple else { continue }
+            let isOwnedByEntry = cluster.hasEntry(one.tuple, at: one.client)
+            // A flush leaves the rows, and a node's crash the kernel's entries.
+            if isOwnedByEntry ? keepsEntries || cluster.host(of: one.client) !== host : lost.isEmpty { continue }
+            let tenant = one.client.device.tenant
+            if cluster.hasCopy(of: one.tuple, seen, isEntry: isOwnedByEntry, tenant: tenant, outside: lost) { continue }
+            // Sweeps must have replicated what has been open or in use for long enough.
+            require(
+                !isOwnedByEntry || one.phase != .open || cluster.loss.gossip > 0
+                    || cluster.now < max(one.lastPacket, unsteadyUntil) + 2 * FlowWorld.second,
+                "\(one.tuple) has no record after two seconds")
+            abandon(port: one.tuple.sourcePort, "sole copy lost")
+        }
+    }
+
+    /// Until its next step, a node doesn't know of a flush. Its flows meanwhile take any SYN or datagram for a new connection.
+    func excuseInFlushWindow(_ one: Connection) -> Bool {
+        guard let (host, until, noticed) = unnoticedFlush, cluster.now <= until, !one.isTCP || one.seen == nil,
+            ([one.client] + one.servers).contains(where: { cluster.host(of: $0) === host }),
+            host.node?.collector.counters.flushes == noticed
+        else { return false }
+        let rivals = connections.filter { $0.tuple.sourcePort == one.tuple.sourcePort }
+        if rivals.isEmpty { return false }
+        abandon(port: one.tuple.sourcePort, "sent before a flush was noticed")
+        return true
+    }
+
+    /// The remains of a lost connection may take its port for another one's, so those with the same port go too.
+    private func abandon(port: UInt16, _ reason: String) {
+        let count = connections.count
+        connections.removeAll { $0.tuple.sourcePort == port }
+        abandonedPorts.insert(port)
+        counts["excused: \(reason)", default: 0] += count - connections.count
+        say("  source port \(port): \(reason)")
+    }
+
+    // MARK: - Load and replacement
+
+    private func burst() {
+        var new = plan(from: anyClient(), port: openPort)
+        var upcalls = 0
+        let (gap, loss) = (exchange(&cluster.packetGap, with: 0), exchange(&cluster.loss, with: (0, 0)))
+        defer { (cluster.packetGap, cluster.loss) = (gap, loss) }
+        // The node decides each connection that rows own, that a rule logs or that a quota counts.
+        let number = Transit.number(of: new.tuple.destination) & 0xff
+        let isVIP = new.servers.count > 1 && !new.client.isOutside
+        let isDecidedByNode =
+            new.publicAddress != nil || cluster.countedTenants.contains(new.client.device.tenant)
+            || isVIP
+                && (number == 3 || number == 1 && ["uplink", "remote"].contains(new.client.name)
+                    || number == 2 && new.client.device.tenant == "s")
+        for _ in 0..<(isDecidedByNode ? 1 : 50) where violation == nil {
+            let before = cluster.upcalls
+            for _ in 0..<(isDecidedByNode ? 10 : 50) where violation == nil {
+                nextPort += 2
+                new.tuple.sourcePort = nextPort
+                if new.client.isOutside { new.tuple.source = new.tuple.source.advanced(by: 8) }
+                let count = connections.count
+                open(new, packets: 0)
+                while connections.count > count, violation == nil { advance(count, mayFragment: false) }
+                _ = finished.popLast()
+            }
+            upcalls = cluster.upcalls - before
+            if upcalls < 5 { return }
+        }
+        require(isDecidedByNode, "50 connections like \(new.tuple) from \(new.client) cause \(upcalls) upcalls")
+    }
+
+    private func replace(_ machine: PortPath) {
+        // Endings go by address, so those of the decoy and its twin would end each other's connections.
+        guard isGuarded(machine), machine.name != "m23" else { return }
+        nextPort += 2
+        rebind(machine, host: cluster.topology.ports[machine]?.host, interface: "tap\(nextPort)")
+        awaitSteadiness()
+        for one in connections {
+            guard let (server, seen) = one.seen else { continue }
+            if one.client == machine { expectNothing(seen.reversed, Self.ack, from: server, to: machine) }
+            if server == machine, one.service != openPort {
+                expectNothing(one.tuple, Self.ack, from: one.client, to: machine)
+            }
+        }
+        let ended = connections.filter { [$0.client, $0.seen?.port].contains(machine) }
+        connections.removeAll { [$0.client, $0.seen?.port].contains(machine) }
+        finished += ended.filter { !$0.isTCP }
+    }
+}
