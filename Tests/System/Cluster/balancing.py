@@ -6,6 +6,7 @@ In the environment: DATAPATH; COUNT, the connections of `churn` (4000); RELEASED
 import collections
 import contextlib
 import itertools
+import math
 import os
 import random
 import resource
@@ -21,6 +22,7 @@ from shop import PROTOCOLS, TCP, UDP, VIP, VM, both, report, restart, tenant, up
 
 TRANSIT = ["198.19.0.0/16", "fdc0:5e1f:a9e0:1::/112"]
 IP_FREEBIND = 15
+SECOND_VIP = ["10.9.0.2", "fd00:9::2"]
 
 
 def client_at(place, address, port, kind, source="", source_port=0):
@@ -68,6 +70,11 @@ def addresses(lan):
     check("one source port reaches the server by all hosts and ports", [say(client) for client in clients] == own)
     vm.migrate(lan, "shop/b1/vm", "n3")
     check("these connections survive a migration", [say(client) for client in clients] == own)
+    idle = [client_at(lan.far, *door, source_port=40_001) for door in doors[:8]]
+    check("others open on the new host", [say(client) for client in idle] == own[:8])
+    vm.migrate(lan, "shop/b1/vm", "n2")
+    rivals = [client_at(lan.far, *door, source_port=40_001) for door in doors[8:]]
+    check("after a migration, new connections leave idle ones their source port", [say(client) for client in rivals + idle] == own[8:] + own[:8])
     vm.migrate(lan, "shop/b1/vm", "n1")
     check("state end takes the host's address", lan.ask("n1", "state", "end", f"tcp {FAR[4]}:40000 > {host_address(2)}:80"))
 
@@ -262,7 +269,7 @@ def late_handshakes(lan):
 
 
 def churn(lan):
-    """Two tenants with equal addresses open connections to a VIP. Members come and go, VMs migrate, and nodes restart."""
+    """Two tenants with equal addresses open connections to two VIPs from few source ports. Members come and go, VMs migrate, and nodes restart."""
     lan.build(3)
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
     rng, names = random.Random(os.environ.get("SELVAGE_SEED", "1")), ["n1", "n2", "n3"]
@@ -275,25 +282,40 @@ def churn(lan):
     # Members 3 and 4 come and go.
     for name, shop in shops.items():
         shop["pools"]["www"]["members"] = [{"alias": f"{name}{number}"} for number in (1, 2, 3)]
+        shop["routers"]["gw"]["vips"] += [item for vip in SECOND_VIP for item in both(address=vip, port=8080, pool="www")]
+        sh(vms[name][0].place, "sysctl -q net.ipv4.ip_local_port_range='40000 41999' net.ipv4.tcp_tw_reuse=1")
     lan.apply({"tenants": shops})
     count, rounds, disturbances = int(os.environ.get("COUNT", "4000")), [], collections.Counter()
 
+    # The time at which each kind of step has last ended. A step that is under way has no end yet.
+    ends = {}
+
+    def was_disturbed(since, *kinds):
+        return any(end >= since for kind, end in ends.copy().items() if not kinds or kind in kinds)
+
     def insist(connection):
-        """UDP may lose datagrams while a node or a VM is away."""
-        connection.settimeout(1 if connection.type == UDP else 60)
-        for _ in range(60 if connection.type == UDP else 1):
-            with contextlib.suppress(TimeoutError):
+        """A datagram is repeated only if a step may have lost it."""
+        connection.settimeout(3 if connection.type == UDP else 60)
+        while True:
+            sent = time.monotonic()
+            try:
                 return say(connection).split()[0]
-        raise TimeoutError(connection)
+            except TimeoutError:
+                if connection.type == TCP or not was_disturbed(sent):
+                    raise
 
     def converse(name):
         own, held, opened = random.Random(name), [], 0
         while opened < count / 2 or not rounds:
             kind = UDP if own.random() < 0.05 else TCP
+            began = time.monotonic()
             try:
-                connection = client_at(vms[name][0].place, VIP[own.choice((4, 6))], 8080, kind)
+                connection = client_at(vms[name][0].place, own.choice([*VIP.values(), *SECOND_VIP]), 8080, kind)
                 server = insist(connection)
             except (ConnectionResetError, ConnectionRefusedError, BrokenPipeError):
+                # Only a member that is removed meanwhile may reset a new connection.
+                if not was_disturbed(began, "pool changes"):
+                    raise
                 disturbances["resets"] += 1
                 continue
             assert server[0] == name, f"{name} reached {server}"
@@ -331,15 +353,19 @@ def churn(lan):
                 for what in rng.sample(list(steps), len(steps)):
                     # The pauses only pace the disturbances. No check waits by them.
                     time.sleep(rng.uniform(0.5, 2))
-                    wait_for(lambda: all(lan.get(name, "/readyz")[0] == 200 for name in names), 60, "all nodes")
-                    steps[what](rng.choice("ab"))
+                    ends[what] = math.inf
+                    try:
+                        steps[what](rng.choice("ab"))
+                        wait_for(lambda: all(lan.get(name, "/readyz")[0] == 200 for name in names), 60, "all nodes")
+                    finally:
+                        ends[what] = time.monotonic()
                     disturbances[what] += 1
                 rounds.append(True)
                 time.sleep(1 + count / 10_000)
         finally:
             rounds.append(True)
         opened = sum(client.result() for client in clients)
-    check(f"none of {opened} connections broke or changed its server: {dict(disturbances)}", disturbances["resets"] <= disturbances["removals"])
+    check(f"none of {opened} connections broke or changed its server: {dict(disturbances)}")
 
 
 def upgrade(lan):

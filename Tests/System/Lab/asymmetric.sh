@@ -136,14 +136,14 @@ grep -q "^opened 50 late .* failed 0" "$work/out" || fail "without loss"
 at acme/internet/far python3 "$work/later.py" >"$work/later" 2>&1 &
 says "$work/later" ready || fail "no server"
 before=$(asked)
-at acme/web/vm python3 "$work/ask.py" 200 >"$work/out" 2>&1 && [ "$(awk '{ print $2 }' "$work/out")" -ge "$(bound 200 190)" ] || fail "questions by UDP"
+at acme/web/vm python3 "$work/ask.py" 200 >"$work/out" 2>&1 && [ "$(awk '{ print $2 }' "$work/out")" = 200 ] || fail "questions by UDP"
 others=$(($(asked) - before))
 [ "$others" -ge "$(bound 200 100)" ] || fail "h3 knew what it was never told: it asked $others times about 200"
 # Ports that stand in for each other: h3 is told ahead of the first packet, and asks nobody.
 sed -i 's/stateful: false/stateful: true/' "$work/net.yaml"
 quietly "$selvage" lab apply "$work/net.yaml" --lab $lab || fail "lab apply"
 before=$(asked)
-at acme/web/vm python3 "$work/ask.py" 200 >"$work/out" 2>&1 && [ "$(awk '{ print $2 }' "$work/out")" -ge "$(bound 200 190)" ] || fail "questions by ports that stand in"
+at acme/web/vm python3 "$work/ask.py" 200 >"$work/out" 2>&1 && [ "$(awk '{ print $2 }' "$work/out")" = 200 ] || fail "questions by ports that stand in"
 own=$(($(asked) - before))
 [ "$own" -le "$(bound 4 60)" ] || fail "h3 asked $own times about 200 for what it was to be told"
 echo "of 200 answers by the other host it asked about $others, and where its port stands in about $own"
