@@ -274,7 +274,8 @@ extension PacketThread {
                 }
                 // The flow's connection existed. Learn it again, unless it has expired while no node ran.
                 if simulator.verdict.beginsConnection {
-                    guard use.keepsAlive(simulator.verdict, of: old, state, now: now) else {
+                    guard use.keepsAlive(simulator.verdict, of: old, state, now: now), !contradictsReservation(old.key)
+                    else {
                         thread.remove(id)
                         continue
                     }

@@ -81,7 +81,14 @@ extension StateTable {
             out.number(part.0.rawValue)
             out.list(part.1.indices.filter { part.1[$0] }) { out, bucket in out.number(UInt16(bucket)) }
         }
-        let (rows, next) = rows(of: differing, from: cursor, now: now)
+        var (rows, next) = rows(of: differing, from: cursor, now: now)
+        if isFull, next == 0 {
+            // No checksum covers connections without a reply. A node that has just started would translate them differently.
+            var unanswered = ByteWriter()
+            connections.encodeUnshared(limit: StateLimits.comparedUnansweredRows, now: now, into: &unanswered)
+            translations.encodeUnshared(limit: StateLimits.comparedUnansweredRows, now: now, into: &unanswered)
+            rows += unanswered.bytes
+        }
         out.number(next)
         out.data(rows)
         return out.bytes

@@ -59,6 +59,8 @@ package enum StateLimits {
     package static let translationBounds = ConnectionBounds(perPort: 65_536, perTenant: 131_072)
     /// Rows without a reply that a barrier sends, or a stopping node saves. A flood must delay neither.
     static let unansweredRows = 16_384
+    /// Such rows of each table in a full comparison, where they have to fit into one answer.
+    static let comparedUnansweredRows = 2048
     /// Known translated connections.
     package static let translations = 524_288
     /// The latest packets whose fragments can be translated.

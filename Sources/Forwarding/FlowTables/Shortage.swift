@@ -3,6 +3,7 @@ import Wire
 
 /// A limit that keeps a host from storing more flow state.
 package struct Shortage: Hashable, Sendable {
+    /// The quota or table that has no room.
     package enum Resource: Sendable, CaseIterable {
         /// Quotas that an operator has set.
         case tenantConnections, portConnections, tenantTranslations, portTranslations

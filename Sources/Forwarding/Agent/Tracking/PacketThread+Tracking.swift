@@ -214,6 +214,14 @@ extension PacketThread {
         return true
     }
 
+    /// Whether the last simulated packet is translated differently than its connection was, by the zone's account.
+    func contradictsReservation(_ key: FlowKey) -> Bool {
+        guard let zone = key.trackingPass?.zone, let (tuple, translated, _) = simulator.reservation,
+            let entry = collector?.tracker.find(tuple, in: zone, now: now)
+        else { return false }
+        return entry.translated != translated
+    }
+
     // MARK: - Collisions at servers
 
     /// Does the task of the last simulated arrival. Returns false if the packet has been held or decided anew.
