@@ -33,8 +33,9 @@ def test_credentials_with_released_commands():
     Script("Cluster/credentials.py").run(*map(released_binary, RELEASES))
 
 
-def test_balanced_connections():
-    Script("Cluster/balancing.py", "upgrade").run(RELEASED=released_binary("0.4.0"))
+@mark.parametrize("version", ["0.4.0", "0.5.0"])
+def test_balanced_connections(version):
+    Script("Cluster/balancing.py", "upgrade").run(RELEASED=released_binary(version))
 
 
 def test_analysis_finds_known_faults():

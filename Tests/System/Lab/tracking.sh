@@ -84,12 +84,16 @@ if [ "${TABLE:-}" = own ]; then
     # The machines' own tables get this size, too.
     sysctl -qw net.netfilter.nf_conntrack_max=8192
     does h1 scan 127.0.0.1 127.0.0.1 udp 4200
-    eventually 10 tracks $((ports - 1)) || fail "h1 goes on tracking when its table is half full"
     before=$(total simulated)
     quietly does a/one/client many 10.0.1.12 200 || fail "connections fail when the table is half full"
-    [ $(($(total simulated) - before)) -ge 200 ] || fail "the host's half of the table was used"
+    [ $(($(total simulated) - before)) -lt 100 ] || fail "a half full table moved connections to the slow path"
+    connects() { quietly at a/one/client timeout 1 bash -c ': </dev/tcp/10.0.1.12/80'; }
+    is_refused() { ! connects; }
+    does h1 scan 127.0.0.1 127.0.0.1 udp 7400
+    eventually 10 is_refused || fail "a tenant uses the host's eighth of the table"
+    eventually 10 prints 'tenant a has reached its share' "$selvage" status --lab $lab || fail "the refusal raises no alarm"
     sysctl -qw net.netfilter.nf_conntrack_max="$size"
-    eventually 10 tracks $ports || fail "tracking doesn't come back"
+    eventually 10 connects || fail "a larger table doesn't end the refusals"
 fi
 
 holders=()
