@@ -179,6 +179,7 @@ package final class FlowWorld {
         var lifetimes = ConnectionLifetimes()
         lifetimes.tcpEstablished = FlowWorld.longest
         lifetimes.tcpOpening = 20 * FlowWorld.second
+        lifetimes.tcpHalfClosed = FlowWorld.longest
         lifetimes.tcpClosing = 10 * FlowWorld.second
         lifetimes.tcpClosed = 5 * FlowWorld.second
         return Dictionary(uniqueKeysWithValues: topology.routers.keys.map { (.router($0), lifetimes) })
