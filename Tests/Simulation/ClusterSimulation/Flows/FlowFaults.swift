@@ -93,6 +93,29 @@ extension FlowWorld {
         events.add(.heal(.node(host)), at: now + delay(50_000...3_000_000))
     }
 
+    /// All nodes stop in order and start again, so that connections depend on the journals alone.
+    func restartAll() {
+        for host in hosts {
+            host.journal = host.node.map { ($0.table.allRows(now: now), now) }
+            host.datapath.removeAll()
+            (host.node, host.datapath.handler) = (nil, nil)
+        }
+        hosts.indices.forEach(start)
+        count("restarts of all nodes")
+    }
+
+    /// Each node in turn loses its journal, and starts while no other node can tell it of its connections.
+    func restartEmptyAndCutOff() {
+        for host in hosts.indices {
+            cut(hosts.indices.filter { $0 != host }.map { [$0, host] })
+            (hosts[host].node, hosts[host].datapath.handler, hosts[host].journal) = (nil, nil, nil)
+            hosts[host].datapath.removeAll()
+            excuse(host)
+            start(host)
+            run(for: 8 * FlowWorld.second)
+        }
+    }
+
     /// Connections that only the dead knew can't go on.
     private func excuse(_ dead: Int) {
         for number in machines.connections.indices {

@@ -1,4 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
+// SPDX-License-Identifier: Apache-2.0
+// SPDX-License-Identifier: Apache-2.0
 import Agent
 import Datapath
 import Fabric
@@ -136,6 +138,9 @@ package final class FlowWorld {
         // Whatever may go wrong does.
         faults.isOn = true
         isHurt = true
+        // Random faults rarely add up to these two.
+        if seed % 50 == 48 { restartEmptyAndCutOff() }
+        if seed % 50 == 49 { restartAll() }
         events.add(.fault, at: now)
         run(for: UInt64.random(in: 10...40, using: &random) * FlowWorld.second)
         // Then all is well again: what was not lost by right goes on.
