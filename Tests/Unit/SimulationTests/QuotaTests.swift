@@ -35,7 +35,6 @@ import Wire
 
     @Test func `a port and a tenant have what they may have and no more, and what ends is given back`() {
         let table = Table(
-
             .none,
             [
                 .tenant("a"): ConnectionBounds(perPort: 10, perTenant: 15),
