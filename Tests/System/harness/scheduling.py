@@ -41,11 +41,16 @@ def pytest_configure_node(node):
     node.workerinput["locks"] = config.stash[LOCKS].name
 
 
+def needs_userspace(item):
+    """The nodes of the `cluster` fixture share a network namespace, which can hold only one kernel datapath."""
+    return bool(item.get_closest_marker("userspace")) or "cluster" in item.fixturenames
+
+
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(config, items):
     if DATAPATH == "kernel":
-        config.hook.pytest_deselected(items=[item for item in items if item.get_closest_marker("userspace")])
-        items[:] = [item for item in items if not item.get_closest_marker("userspace")]
+        config.hook.pytest_deselected(items=[item for item in items if needs_userspace(item)])
+        items[:] = [item for item in items if not needs_userspace(item)]
     for item in items:
         is_long = item.get_closest_marker("long")
         if not is_long and not item.get_closest_marker("quick"):
