@@ -80,7 +80,8 @@ package struct LinkCache: Sendable {
         var request = route.linkMessage(18, index: index)  // RTM_GETLINK
         do {
             try route.socket.request(&request, "read link \(index)") {
-                if let link = RouteNetlink.link($0) { found = link }
+                // A link that moves to another namespace meanwhile is described with the index that it has there.
+                if let link = RouteNetlink.link($0), link.index == index { found = link }
             }
         } catch let error as SystemError where error.code == ENODEV {}
         return found
