@@ -189,7 +189,7 @@ struct NodeResponder: NodeInterface {
                     // An answer may get out of a host that receives nothing from then on. So ask again, when the change is in
                     // force at both ends.
                     if isApplied == true, await applier.wait(for: revision, seconds: seconds) {
-                        isApplied = await ask(node.id, toApply: revision)
+                        isApplied = await ask(node.id, toApply: revision, until: deadline)
                     }
                     if let isApplied { return (node.name, isApplied) }
                     // A node that has stored a change of the last two seconds was running when it was made.
