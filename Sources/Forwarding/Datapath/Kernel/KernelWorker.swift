@@ -14,6 +14,8 @@ enum KernelLimits {
     static let window = 256
     /// Upcalls that one port may have in a window if other ports have some too.
     static let perPort = 64
+    /// Full windows in a row that are served whole. A burst is no flood, and Linux queues a thousand packets too.
+    static let burstWindows = 4
     /// Windows served before the thread checks for wake-ups and the time.
     static let roundsBetweenPolls = 16
     /// Size of the largest upcall, bytes: 64 KiB of packet and its attributes.
@@ -51,6 +53,7 @@ final class KernelWorker: DatapathThread, @unchecked Sendable {  // other thread
     var handler: (any UpcallHandler)?
 
     private var schedule = WakeSchedule()
+    private var fullWindows = 0
     private var requests: MessageBuffer
     private let memory: UnsafeMutableRawPointer
     private let messages: UnsafeMutablePointer<cl_message>
@@ -144,6 +147,7 @@ final class KernelWorker: DatapathThread, @unchecked Sendable {  // other thread
             count += got
             if got < wanted { break }
         }
+        fullWindows = count == KernelLimits.window ? fullWindows + 1 : 0
         guard count > 0 else { return false }
         upcalls.add(UInt64(count), ordering: .relaxed)
         serve(count)
@@ -151,7 +155,7 @@ final class KernelWorker: DatapathThread, @unchecked Sendable {  // other thread
         return true
     }
 
-    /// Serves a window of upcalls in order of arrival. If several ports have upcalls, none gets more than its share. The excess of
+    /// Serves a window of upcalls in order of arrival. If the thread falls behind and several ports have upcalls, none gets more than its share. The excess of
     /// a flooding port is dropped here, where it costs almost nothing.
     private func serve(_ count: Int) {
         var perPort: [UInt32: Int] = [:]
@@ -162,7 +166,7 @@ final class KernelWorker: DatapathThread, @unchecked Sendable {  // other thread
             parsed.append(upcall)
             perPort[upcall.key.inPort, default: 0] += 1
         }
-        let isShared = perPort.count > 1
+        let isShared = perPort.count > 1 && fullWindows > KernelLimits.burstWindows
         var served: [UInt32: Int] = [:]
         for upcall in parsed {
             // A window of floods may take longer than the BFD interval.
