@@ -110,7 +110,9 @@ private func fuzz(_ kind: UInt8, _ bytes: UnsafeRawBufferPointer) {
         _ = try? StreamBatch(reading: Array(bytes))
         _ = try? SegmentClaim(reading: Array(bytes))
         var news: Set<Wire.Tag> = []
-        try? StateTable().merge(Array(bytes), now: 1, &news)
+        let table = StateTable()
+        try? table.merge(Array(bytes), now: 1, &news)
+        _ = try? table.find(Array(bytes), now: 1, unknown: &news)
     default:
         let text = String(decoding: bytes, as: UTF8.self)
         _ = IPAddress(text)

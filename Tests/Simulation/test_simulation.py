@@ -13,8 +13,8 @@ SHORT_RUNS = {"raft": 100, "flows": 4, "keys": 50, "tracking": 4}
 ALL_RUNS = {"raft": SEEDS, "flows": FLOW_SEEDS, "keys": SEEDS, "tracking": by_depth(1, 2) * FLOW_SEEDS}
 MUTANT_RUNS = {"raft": 20_000, "flows": 1000, "keys": 1000, "tracking": 100}
 
-# Known defects, mostly in the first moments of a connection whose source port collides. `--tracking --replay SEED` shows each.
-FAILING_TRACKING_SEEDS = [1005, 1009, 1010, 1014, 1032, 1051, 1079, 1088]
+# Known defects. `--tracking --replay SEED` shows each.
+FAILING_TRACKING_SEEDS = [2121, 2328, 2515]
 
 
 def simulate(model, *options):

@@ -267,8 +267,8 @@ extension PacketThread {
                 {
                     resimulate(old.key, isWide: true)
                 }
-                // The journal lacks the connection. A new row might have another port or server than those of other hosts.
-                if mayRepeatTranslation {
+                // The journal lacks the connection. A new row would replace those of other hosts, and a reply would lose its NAT.
+                if mayRepeatConnection || lacksState && !simulator.verdict.outputs.isEmpty && !isCaughtUp {
                     undecided[Self.catchUpTag, default: []].append(old)
                     continue
                 }

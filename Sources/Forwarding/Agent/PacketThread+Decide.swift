@@ -46,12 +46,12 @@ extension PacketThread {
         if !simulator.verdict.missed.isEmpty { refuseIfEnded(packet, at: port, thread) }
         let need = consultOwner(packet, at: port, attempt)
         // Learn nothing from such a packet yet: it may be part of a connection that another host knows.
-        if need != .nothing || picksUp(packet.key) || mayRepeatTranslation || answersUnknownSYN(packet.key)
+        if need != .nothing || picksUp(packet.key) || mayRepeatConnection || answersUnknownSYN(packet.key)
             || lacksState && !simulator.verdict.outputs.isEmpty
             || packet.key.trackingMatch != nil && !packet.key.isSYN && !simulator.verdict.missed.isEmpty
         {
-            if holdsForState(packet, at: port, attempt) { return false }
-            if need == .handOver { simulator.refuse(.notCaughtUp) }
+            if holdsForState(packet, at: port, attempt, asksAgain: need.isOfError) { return false }
+            if need.isRequired, simulator.verdict.wait == nil { simulator.refuse(.notCaughtUp) }
         }
         if comesTooEarly(packet.key) || refusesNewConnections && simulator.verdict.beginsConnection {
             simulator.refuse(.notCaughtUp)

@@ -261,6 +261,7 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
             flows.count < AgentLimits.flowsPerThread / 2 || isStanding || hasRoom(decision.sample.inPort)
         else {
             counters.tableFull &+= 1
+            if flows.count >= AgentLimits.flowsPerThread / 2 { noteFlowShortage(at: decision.sample.inPort) }
             return
         }
         var flow = decision.flow
@@ -268,11 +269,17 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
         let share = flowShare(of: decision.sample.inPort)
         guard share?.hasRoom(used: flows.count) != false || flows.find(flow.id) != nil else {
             counters.overFlowShare &+= 1
+            noteFlowShortage(at: decision.sample.inPort)
             return
         }
         track(&flow, sample: decision.sample, isStanding: isStanding, share: share?.tenant, thread)
         thread.install(flow)
         counters.installed &+= 1
+    }
+
+    private func noteFlowShortage(at number: UInt32) {
+        guard case .exterior(let port)? = epoch.ingress(number) else { return }
+        state.shortages.note(Shortage(.flows, of: epoch.fabric.tag(port)))
     }
 
     /// Installs a flow for the last simulation, unless its connection doesn't exist yet.

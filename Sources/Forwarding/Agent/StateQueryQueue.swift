@@ -37,7 +37,7 @@ struct StateQueryQueue {
         hasRoom(for: port) && !missed.isEmpty && missed.contains { (unknown[$0.tag] ?? 0) <= now }
     }
 
-    private func hasRoom(for port: Tag) -> Bool {
+    func hasRoom(for port: Tag) -> Bool {
         held.count < AgentLimits.heldPerThread && ofPort[port, default: 0] < AgentLimits.heldPerPort
     }
 
@@ -114,10 +114,10 @@ extension PacketThread {
             && simulator.verdict.translations.contains { $0.isNew }
     }
 
-    /// Whether the last simulated packet would begin a translation that another host may still know, because this node has just
+    /// Whether the last simulated packet would begin a connection that another host may still know, because this node has just
     /// started.
-    var mayRepeatTranslation: Bool {
-        !simulator.verdict.missed.isEmpty && simulator.verdict.translations.contains(where: \.isNew) && !isCaughtUp
+    var mayRepeatConnection: Bool {
+        !simulator.verdict.missed.isEmpty && simulator.verdict.beginsConnection && !isCaughtUp
     }
 
     var isCaughtUp: Bool { epoch.fabric.hostNames.count < 2 || epoch.replication?.mayPickUp(now: now) == true }
@@ -152,20 +152,26 @@ extension PacketThread {
     }
 
     /// Whether the last simulated packet may wait for another host's state of its connection.
-    private func mayWaitForState(_ port: Tag) -> Bool {
+    private func mayWaitForState(_ port: Tag, asksAgain: Bool) -> Bool {
         // Read single fields: a copy of the verdict would copy all its lists.
         let isFragment = simulator.verdict.missed.contains { if case .fragment = $0 { true } else { false } }
         guard isFragment || epoch.replication != nil && epoch.hasPeers, simulator.verdict.wait == nil else {
             return false
         }
-        return stateQueryQueue.admits(simulator.verdict.missed, at: port, now: now)
-            && (stateQueryQueue.isAsked(simulator.verdict.missed) || wantBudget.take(now: now))
+        let isAdmitted =
+            asksAgain
+            ? stateQueryQueue.hasRoom(for: port) : stateQueryQueue.admits(simulator.verdict.missed, at: port, now: now)
+        return isAdmitted && (stateQueryQueue.isAsked(simulator.verdict.missed) || wantBudget.take(now: now))
     }
 
     /// Holds a packet, and queries the other hosts for the state that it lacks. Returns false if it may not wait.
-    func holdsForState(_ packet: borrowing UpcallPacket, at index: PortIndex, _ attempt: Attempt) -> Bool {
+    ///
+    /// - Parameter asksAgain: whether to query even if no host knew the state a moment ago.
+    func holdsForState(
+        _ packet: borrowing UpcallPacket, at index: PortIndex, _ attempt: Attempt, asksAgain: Bool = false
+    ) -> Bool {
         let port = epoch.fabric.tag(index)
-        guard attempt != .last, mayWaitForState(port) else { return false }
+        guard attempt != .last, mayWaitForState(port, asksAgain: asksAgain) else { return false }
         let missed = simulator.verdict.missed
         let isAsked = stateQueryQueue.isAsked(missed)
         var keys: [UInt8] = []

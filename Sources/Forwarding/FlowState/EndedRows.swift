@@ -114,9 +114,16 @@ extension StateTable {
     /// flows to decide again.
     package func end(_ endings: Set<Ending>, now: UInt64) -> Set<Tag> {
         if endings.isEmpty { return [] }
-        ended.add(endings, now: now)
-        replicationLog.journalBell.ring()
         let set = EndingSet(endings)
+        // Most hosts don't know an unanswered translation. They may have an earlier one with its tuple, to another server.
+        let unanswered = translations.list(limit: Int(StateLimits.endedLookedAt)) {
+            !$0.life.isShared && set.ends($0.original, server: $0.reply.source, in: $0.zone)
+        }
+        let tuples = unanswered.filter {
+            $0.original.ipProtocol == IPProtocol.tcp && $0.original.destination != $0.reply.source
+        }
+        ended.add(endings.union(tuples.map { Ending($0.original, in: $0.zone) }), now: now)
+        replicationLog.journalBell.ring()
         var gone: [Tag] = []
         // Release the locks after each step, because packets wait for them.
         let step = StateLimits.endedLookedAt

@@ -31,6 +31,8 @@ protocol LearnedKey: Hashable, Sendable {
     func isEnded(_ value: Value, _ ends: (IPAddress, IPAddress, _ zone: Tag) -> Bool) -> Bool
     /// A datagram has room for a fixed number of log entries, so a large row takes several.
     static var logEntries: Int { get }
+    /// The shortest time between two replications of an unchanged entry.
+    static func repeatInterval(_ value: Value) -> UInt64
     /// What a full table lacks.
     static var resource: Shortage.Resource { get }
     /// The port, or another holder of a limit, that an entry counts for.
@@ -53,6 +55,7 @@ extension LearnedKey {
     static func rank(_ value: Value) -> Int? { nil }
     func isEnded(_ value: Value, _ ends: (IPAddress, IPAddress, _ zone: Tag) -> Bool) -> Bool { false }
     static var logEntries: Int { 1 }
+    static func repeatInterval(_ value: Value) -> UInt64 { lifetime(value) / 8 }
     static var resource: Shortage.Resource {
         switch kind {
         case .connection: .connections

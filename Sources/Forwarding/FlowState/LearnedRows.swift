@@ -37,6 +37,8 @@ final class LearnedRows<Key: LearnedKey>: RowTable {
         var places: [Key: Int32] = [:]
         /// Places by the entries' secondary keys.
         var secondaryPlaces: [UInt64: Int32] = [:]
+        /// The entry that has lost a secondary key last, and gets it when the winner goes.
+        var runnersUp: [UInt64: Int32] = [:]
         /// Places by the key of a shared list.
         var lists: [UInt64: [Int32]] = [:]
         var entries: [Entry] = []
@@ -189,10 +191,11 @@ final class LearnedRows<Key: LearnedKey>: RowTable {
         let entry = state.entries[Int(place)]
         var hasWon = false
         for key in entry.key.secondaryKeys(entry.value) {
-            if let rank = Key.rank(entry.value), let rival = state.secondaryPlaces[key].map({ state.entries[Int($0)] }),
-                (Key.rank(rival.value) ?? 0, rival.stamp) >= (rank, entry.stamp)
-            {
-                continue
+            if let rank = Key.rank(entry.value), let held = state.secondaryPlaces[key] {
+                let rival = state.entries[Int(held)]
+                let loses = (Key.rank(rival.value) ?? 0, rival.stamp) >= (rank, entry.stamp)
+                if held != place { state.runnersUp[key] = loses ? place : held }
+                if loses { continue }
             }
             (state.secondaryPlaces[key], hasWon) = (place, true)
         }
@@ -207,8 +210,11 @@ final class LearnedRows<Key: LearnedKey>: RowTable {
 
     private func dropSecondaryKeys(_ state: inout State, _ place: Int32) {
         let entry = state.entries[Int(place)]
-        for key in entry.key.secondaryKeys(entry.value) where state.secondaryPlaces[key] == place {
-            state.secondaryPlaces[key] = nil
+        for key in entry.key.secondaryKeys(entry.value) {
+            if state.runnersUp[key] == place { state.runnersUp[key] = nil }
+            if state.secondaryPlaces[key] == place {
+                state.secondaryPlaces[key] = state.runnersUp.removeValue(forKey: key)
+            }
         }
     }
 
@@ -242,7 +248,7 @@ final class LearnedRows<Key: LearnedKey>: RowTable {
                 state.entries[Int(place)].isConfirming = false
                 state.entries[Int(place)].isOwn = true
                 // Replicate the entry again well before the other hosts drop it.
-                guard now >= known.lastNotified &+ known.lifetime / 8 else { return .known }
+                guard now >= known.replicatedUse &+ Key.repeatInterval(value) else { return .known }
                 state.entries[Int(place)].lastNotified = now
                 state.entries[Int(place)].replicatedUse = now
                 toggle(&state, place, isAdded: true, now)

@@ -9,6 +9,8 @@ struct NeighborKey: LearnedKey {
 
     static var kind: RowKind { .neighbor }
     static func lifetime(_ value: MACAddress) -> UInt64 { StateLimits.neighborLifetimeNanoseconds }
+    /// The host that repeats its solicitation after a second has missed the first reply.
+    static func repeatInterval(_ value: MACAddress) -> UInt64 { 500_000_000 }
     var digestKey: UInt64 { mix(address.high ^ port.bits, address.low &+ 0x1f83_d9ab_fb41_bd6b) }
     var family: AddressFamily { address.family }
     var tag: Tag { .neighbor(address, port: port) }

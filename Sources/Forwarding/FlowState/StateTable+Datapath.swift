@@ -35,8 +35,9 @@ package struct TrackingGates: Sendable, Equatable {
 
 /// The connections that datapaths track.
 extension StateTable {
-    /// Sets what is called when another host queries a connection. It writes the record if this host has the owner's entry.
-    package func onEntryQuery(_ answer: (@Sendable (EntryQuery) -> Void)?) { entryQueries.set(answer) }
+    /// Sets what is called when another host queries a connection. It publishes the owner's entry if this host has it, and
+    /// returns the keys of such records.
+    package func onEntryQuery(_ answer: (@Sendable (EntryQuery) -> [EntryKey])?) { entryQueries.set(answer) }
 
     /// Sets what is called when a ``RecordRequests`` exchange has news for the owner of this host's zones.
     package func onRecordRequests(_ wake: (@Sendable () -> Void)?) { recordRequestNews.set(wake) }
@@ -107,12 +108,17 @@ extension StateTable {
     /// Appends the record that another host queries. Returns whether it is a reservation that the host waits for. Any other
     /// record may be outdated, so the host also waits until all others have replied.
     func answer(_ query: EntryQuery, now: UInt64, into out: inout ByteWriter) -> Bool {
-        entryQueries.closure?(query)
-        guard let record = liveRecord(of: query.tuple, sentBy: query.sender),
-            !query.handsOver || record.value.label.isReservation
-        else { return false }
-        entries.write(record.key, now: now, into: &out)
-        return query.handsOver
+        let before = liveRecord(of: query.tuple, sentBy: query.sender)
+        let published = entryQueries.closure?(query) ?? []
+        let live = liveRecord(of: query.tuple, sentBy: query.sender)
+        let isAwaited = query.handsOver && live?.value.label.isReservation == true
+        var keys: [EntryKey] = []
+        if let before, record(before.key)?.stamp != before.stamp { keys.append(before.key) }
+        if let live, isAwaited || !query.handsOver { keys += published + [live.key] }
+        for (index, key) in keys.enumerated() where !keys[..<index].contains(key) {
+            entries.write(key, now: now, into: &out)
+        }
+        return isAwaited
     }
 
     // MARK: - Rows
@@ -156,7 +162,7 @@ extension StateTable {
     /// The translations that keep their source address, and so compete with entries for source ports.
     package func sourcePreservingTranslations() -> [TranslationTable.Record] {
         translations.list(limit: .max) {
-            $0.original.source == $0.reply.destination && !$0.life.isFinished
+            $0.original.source == $0.reply.destination && $0.life.phase != .closed
                 && ($0.original.ipProtocol == IPProtocol.tcp || $0.original.ipProtocol == IPProtocol.udp)
         }
     }

@@ -26,7 +26,7 @@ package final class StateTable: FlowStateView {
     let routes: LearnedRows<RouteKey>
     let entries: LearnedRows<EntryKey>
     let entryCounts = EntryCounts()
-    let entryQueries = Hook<@Sendable (EntryQuery) -> Void>()
+    let entryQueries = Hook<@Sendable (EntryQuery) -> [EntryKey]>()
     let recordRequestNews = Hook<@Sendable () -> Void>()
     let gates = Mutex(TrackingGates())
     /// Whether any gate is closed, for a quick check.

@@ -10,7 +10,7 @@ package struct Shortage: Hashable, Sendable {
         /// A host's tables.
         case connections, translations, conntrack, records
         case stations, leases, affinities, groups, routes, healths
-        case sourcePorts
+        case sourcePorts, flows
 
         package var isQuota: Bool {
             [.tenantConnections, .portConnections, .tenantTranslations, .portTranslations].contains(self)
@@ -34,6 +34,7 @@ package struct Shortage: Hashable, Sendable {
             case .routes: "the limit of learned routes"
             case .healths: "the limit of health check results"
             case .sourcePorts: "the end of its SNAT ports"
+            case .flows: "its share of the host's flow table"
             }
         }
     }

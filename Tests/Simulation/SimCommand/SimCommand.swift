@@ -49,11 +49,12 @@ struct SimCommand: AsyncParsableCommand {
     /// What a life came to.
     typealias Outcome = (violation: String?, counts: [String: Int])
 
-    private func live(_ seed: UInt64, _ faults: [String], say: @escaping @Sendable (String) -> Void = { _ in })
-        -> Outcome
-    {
+    private func live(_ seed: UInt64, _ faults: [String], tells: Bool = false) -> Outcome {
+        let say: @Sendable (String) -> Void = { if tells { print($0) } }
         if tracking {
-            let world = TrackingWorld(seed: seed, bug: faults.first.flatMap(TrackingWorld.Bug.init), say: say)
+            let bug = faults.first.flatMap(TrackingWorld.Bug.init)
+            let world = TrackingWorld(
+                seed: seed, bug: bug, isTelling: tells, say: say)
             world.watchedPort = watch.flatMap { UInt16($0) }
             return (world.live(), world.counts)
         }
@@ -92,7 +93,7 @@ struct SimCommand: AsyncParsableCommand {
             throw ValidationError("--watch needs --replay, and CLIENT:PORT with --flows or PORT with --tracking")
         }
         if let replay {
-            let outcome = live(replay, fault, say: { print($0) })
+            let outcome = live(replay, fault, tells: true)
             print(outcome.violation.map { "seed \(replay): \($0)" } ?? "seed \(replay): all is well")
             for (name, count) in outcome.counts.sorted(by: { $0.key < $1.key }) { print("  \(name): \(count)") }
             if outcome.violation != nil { throw ExitCode(1) }

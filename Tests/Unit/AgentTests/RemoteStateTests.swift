@@ -194,6 +194,7 @@ import Wire
                       far: { host: h2, interface: far, mac: "0e:00:00:00:01:02" }
             """
         let scene = Scene(try draw(drawing), isReplicated: true)
+        scene.thread.epoch.replication?.setCaughtUp()
         func send(from port: UInt16) -> Set<PeerID> {
             scene.others.told.withLock { $0 = [] }
             scene.send(
@@ -236,6 +237,7 @@ import Wire
                       near: { host: h3, interface: near, mac: "0e:00:00:00:01:03", groups: [outside] }
             """
         let scene = Scene(try draw(drawing), isReplicated: true)
+        scene.thread.epoch.replication?.setCaughtUp()
         scene.send(
             Frame.udp(
                 etherSource: MACAddress(bits: 0x0e00_0000_0101), etherDestination: MACAddress(bits: 0x0e00_0000_0102),

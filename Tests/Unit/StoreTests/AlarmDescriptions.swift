@@ -185,8 +185,8 @@ extension Alarm.Kind {
             host.
             * **Impact:** Until the node had restarted, the host accepted no new flows. With the userspace datapath, it \
             forwarded nothing.
-            * **Action:** [Report the crash](../how-to/troubleshooting.md#a-node-crashes). To clear the alarm and reset \
-            the count, delete the file `crashes` in the node's data directory.
+            * **Action:** [Report the crash](../how-to/troubleshooting.md#a-node-crashes). To clear the alarm, delete the \
+            file `crashes` in the node's data directory. The metric then starts from 0 at the node's next start.
             """
         case .job:
             """
@@ -213,7 +213,8 @@ extension Alarm.Kind {
             * **Cause:** In the last five minutes, this host has refused a tenant's connection, lease, route or other flow \
             state, because of a [tenant quota](manifest.md#tenant-quotas) or a [full table](limits.md#per-host-limits). \
             The alarm names the tenant and the limit.
-            * **Impact:** Existing connections and other tenants aren't affected. `selvage trace` shows the same limit.
+            * **Impact:** Existing connections and other tenants aren't affected. `selvage trace` shows the same limit. \
+            A full flow table drops nothing, but slows the tenant's new traffic down.
             * **Action:** Raise the quota that the alarm names, or find the source of the load with `selvage observe`.
             """
         case .datapath:

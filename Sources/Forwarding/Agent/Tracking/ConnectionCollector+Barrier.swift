@@ -29,6 +29,8 @@ extension ConnectionCollector {
         /// The tunnel keys of their ports.
         var zones: [UInt16: UInt32]
         var began: UInt64
+        /// Whether this host has lost the zones' entries, so that nobody can bring their own records up to date.
+        var hasLostEntries: Bool
         var requests: [UInt64]?
         /// After a timeout. Late answers still add what fits.
         var isOpen = false
@@ -45,16 +47,21 @@ extension ConnectionCollector {
             (view.keys.filter { view.closed.contains($0.key) }, view.trustsOwnRecords)
         }
         if !closed.isEmpty {
-            view.withLock { $0.closed.subtract(closed.keys) }
+            view.withLock { view in
+                view.closed.subtract(closed.keys)
+                view.incomplete.formUnion(closed.keys)
+            }
             for index in progress.barriers.indices {
                 for zone in closed.keys { progress.barriers[index].zones[zone] = nil }
             }
-            progress.barriers.append(Barrier(zones: closed, began: now))
+            progress.barriers.append(Barrier(zones: closed, began: now, hasLostEntries: trustsOwnRecords))
             prepare(closed, now: now)
             // Existing connections then don't wait for the other hosts.
-            if trustsOwnRecords { restore(closed, isClosed: true, now: now) { _ in true } }
+            if trustsOwnRecords { restore(closed, isClosed: true, now: now) { _, _ in true } }
         }
         progress.barriers = progress.barriers.compactMap { advance($0, now: now) }
+        let incomplete = Set(progress.barriers.flatMap(\.zones.keys))
+        view.withLock { $0.incomplete = incomplete }
         return progress.barriers.filter { !$0.isOpen }.map { $0.began + Self.barrierNanoseconds }.min() ?? .max
     }
 
@@ -88,7 +95,9 @@ extension ConnectionCollector {
             // This host's own clients may have young connections with these ports, too.
             publish(toward: Set(barrier.zones.values), now: now)
             let answered = Set(view.peers.filter { awaited.contains($0.value) && isComplete }.keys.map(Tag.host))
-            restore(barrier.zones, isClosed: !barrier.isOpen, now: now) { !answered.contains($0) }
+            restore(barrier.zones, isClosed: !barrier.isOpen, now: now) { host, isOwned in
+                !answered.contains(host) || isOwned && old.hasLostEntries
+            }
             if !isComplete { counted.withLock { $0.timeouts += 1 } }
             barrier.isOpen = true
         }
@@ -118,17 +127,18 @@ extension ConnectionCollector {
     }
 
     /// - Parameter isClosed: whether nothing has opened connections in the zones, so that records win against their entries.
-    /// - Parameter isOutdated: whether a host's records may lag behind its entries.
-    private func restore(_ zones: [UInt16: UInt32], isClosed: Bool, now: UInt64, isOutdated: (Tag) -> Bool) {
+    /// - Parameter isOutdated: whether a host's record may lag behind its entry, given whether one of the zones owns that.
+    private func restore(_ zones: [UInt16: UInt32], isClosed: Bool, now: UInt64, isOutdated: (Tag, Bool) -> Bool) {
         withBatch(now) { batch in
             let zoneOfPort = batch.view.zonesByTrackingID(zones.keys)
             let records = state.records { key, record in
                 !record.phase.hasEnded && (zoneOfPort[key.owner] != nil || zoneOfPort[record.server] != nil)
             }
             var entries: [DatapathConnection] = []
-            for var record in records.sorted(by: { $0.outranks($1) }) {
+            for var record in records.sorted(by: { $0.outranks($1) }) where !contradictsRows(record) {
                 // The connection may have gone on in an entry that was lost.
-                if isOutdated(record.value.host) {
+                if isOutdated(record.value.host, zoneOfPort[record.key.owner] != nil) {
+                    record.used = now
                     if record.value.phase.isHalfOpen { record.value.phase = .open }
                     if record.value.phase == .unanswered { record.value.phase = .answered }
                 }
@@ -156,6 +166,16 @@ extension ConnectionCollector {
         }
     }
 
+    /// Whether a record is the reservation of an earlier connection. Rows own the present one, and reach other hosts sooner.
+    private func contradictsRows(_ record: StoredRecord) -> Bool {
+        record.value.label.isReservation
+            && record.rows.contains { row in
+                guard case .translation(let use) = row, let known = state.translation(use.original, zone: use.zone)
+                else { return false }
+                return known.reply != use.reply
+            }
+    }
+
     /// Returns whether the entry was added. A rival is an outdated copy, or a connection that opened just after a flush.
     private func replaceRivals(of entry: DatapathConnection, now: UInt64) -> Bool {
         let rivals = [entry.tuple, entry.translated.reversed].compactMap { tracker.find($0, in: entry.zone, now: now) }
@@ -163,6 +183,12 @@ extension ConnectionCollector {
             let isSame = (rival.tuple, rival.translated) == (entry.tuple, entry.translated)
             if isSame, (rival.label.claimant, rival.label.target) == (entry.label.claimant, entry.label.target) {
                 if rival.phase.isHalfOpen, !entry.phase.isHalfOpen { tracker.update(entry) }
+                return false
+            }
+            // Only a SYN opens a TCP entry, so the client has ended the recorded connection.
+            if rival.tuple == entry.tuple, entry.tuple.ipProtocol == IPProtocol.tcp, rival.label.isClient,
+                rival.phase.isHalfOpen
+            {
                 return false
             }
             // An entry of version 0.5.0 knows better than the rows that were derived from it.
@@ -255,23 +281,32 @@ extension ConnectionCollector {
         else {
             return
         }
-        let (ready, ports) = view.fabric.ports(askedBy: waiting, peers: view.peers)
+        // Records that a new node wrote before it heard from a host reach that host only by their first comparison.
+        let (ready, ports) = view.fabric.ports(
+            askedBy: waiting.filter { replication.hasCompared(with: $0.peer) }, peers: view.peers)
         if ready.isEmpty { return }
         publish(toward: ports, now: now)
         replication.notePublished(ready, now: now)
     }
 
-    /// Publishes the connections to the ports with some tunnel keys, in all phases.
+    /// Brings the records of connections to the ports with some tunnel keys up to date, in all phases.
     private func publish(toward ports: Set<UInt32>, now: UInt64) {
+        noticeFlush(inAllZones: true, now: now)
+        var seen: Set<Tag> = []
         withBatch(now) { batch in
             visit(.all, &batch) { entry, batch in
                 guard entry.label.isClient, !entry.isFinishedQuery, let port = batch.view.port(entry.zone) else {
                     return
                 }
-                let isKnown = record(of: entry, at: port, batch.view)?.value.phase == entry.phase
-                if !isKnown, entry.label.isReservation || ports.contains(entry.label.peer) { publish(entry, &batch) }
+                let key = EntryKey(owner: batch.view.fabric.trackingID(of: port), entry.tuple)
+                seen.insert(.entry(key.tuple, sentBy: key.owner))
+                if record(of: entry, at: port, batch.view)?.value.phase == entry.phase { return }
+                // An earlier connection with the same tuple may have gone to one of the ports.
+                let peers = [entry.label.peer, state.record(key)?.value.label.peer ?? entry.label.peer]
+                if entry.label.isReservation || peers.contains(where: ports.contains) { publish(entry, &batch) }
             }
         }
+        endVanished(except: seen, now: now)
     }
 }
 

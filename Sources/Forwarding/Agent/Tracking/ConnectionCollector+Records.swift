@@ -25,21 +25,20 @@ extension ConnectionCollector {
 
     /// A reservation with the phase and last use of its rows. The reservation itself sees only requests.
     func followingRows(_ entry: DatapathConnection, at port: PortIndex, _ batch: inout Batch) -> DatapathConnection {
-        var current = entry
+        entry.following(lifeOfRows(entry, at: port, &batch))
+    }
+
+    /// `nil` if a reservation's rows have expired, or are still on another host.
+    func lifeOfRows(_ entry: DatapathConnection, at port: PortIndex, _ batch: inout Batch) -> ConnectionLife? {
         var rows = record(of: entry, at: port, batch.view)?.rows
         if case .delivered(let path) = entry.route(from: port, &batch.simulator) { rows = path.rows }
         let row = rows?.first { if case .translation = $0 { true } else { false } } ?? rows?.first
-        if let row, let life = state.life(of: row, now: batch.now) {
-            (current.phase, current.used) = (life.trackingPhase, max(entry.used, life.used))
-            // After a hand-over, the server's entry may still carry the replies. They pass the reservation, but not the rows.
-            if entry.used > life.used + Self.rowLagNanoseconds {
-                state.keepAlive(rows ?? [], used: entry.used, newEntries: &batch.entries)
-            }
-        } else {
-            // The rows have expired, or are still on another host.
-            current.phase = entry.tuple.ipProtocol == IPProtocol.tcp ? .synSent : .unanswered
+        guard let row, let life = state.life(of: row, now: batch.now) else { return nil }
+        // After a hand-over, the server's entry may still carry the replies. They pass the reservation, but not the rows.
+        if entry.used > life.used + Self.rowLagNanoseconds {
+            state.keepAlive(rows ?? [], used: entry.used, newEntries: &batch.entries)
         }
-        return current
+        return life
     }
 
     /// The live record of the entry's own connection.
@@ -162,6 +161,11 @@ extension ConnectionCollector {
             }
         case .retargeted(nil), .blocked: break
         }
+        if let record, !entry.phase.isAnswered,
+            mayHaveCollided(record, EntryKey(owner: batch.view.fabric.trackingID(of: port), entry.tuple))
+        {
+            return remove(entry, &batch)
+        }
         // Rows may never see the first reply.
         record?.phase = entry.phase == .unanswered ? .answered : entry.phase
         guard let record, adopt(EntryKey(owner: batch.view.fabric.trackingID(of: port), entry.tuple), record, &batch)
@@ -169,6 +173,12 @@ extension ConnectionCollector {
         var reservation = entry
         reservation.label.peer = TrackingLabel.reservationPeer
         tracker.update(reservation)
+    }
+
+    /// Whether another connection is known to have the tuple of an unanswered one at their server. Its rows must not be displaced.
+    private func mayHaveCollided(_ record: EntryRecord, _ key: EntryKey) -> Bool {
+        guard let rival = state.liveRecord(of: record.delivered.reversed, sentBy: record.server) else { return false }
+        return rival.key != key && rival.value.phase.isAnswered
     }
 
     /// Returns false if there is no room for the rows.
@@ -213,17 +223,18 @@ extension ConnectionCollector {
         view.withLock { view in view.departed = view.departed.filter { released[$0.key] != $0.value } }
     }
 
-    /// Answers another host's query, or one of a packet thread. Returns whether this host has the owner's port.
-    @discardableResult
-    package func answer(_ query: EntryQuery, now: UInt64) -> Bool {
+    /// Answers another host's query, or one of a packet thread. Returns the keys of the owners' entries that this host has.
+    package func answer(_ query: EntryQuery, now: UInt64) -> [EntryKey] {
         withBatch(now) { batch in
-            var isFound = false
+            var found: [EntryKey] = []
+            let known = state.liveRecord(of: query.tuple, sentBy: query.sender)
             for hint in query.hints {
-                guard let zone = batch.view.zone(ofPort: hint.port),
-                    let entry = tracker.find(hint.tuple, in: zone, now: now),
-                    entry.label.isClient, !entry.phase.hasEnded
+                guard let zone = batch.view.zone(ofPort: hint.port), let port = batch.view.port(zone) else { continue }
+                if let known { correct(known, in: zone, &batch) }
+                guard let entry = tracker.find(hint.tuple, in: zone, now: now), entry.label.isClient,
+                    !entry.phase.hasEnded
                 else { continue }
-                isFound = true
+                found.append(EntryKey(owner: batch.view.fabric.trackingID(of: port), entry.tuple))
                 if query.handsOver, !entry.label.isReservation {
                     handOver(entry, &batch)
                 } else {
@@ -231,11 +242,27 @@ extension ConnectionCollector {
                 }
             }
             // The owner's port may have moved to a kernel without zones.
-            guard !isFound, query.handsOver, let record = state.liveRecord(of: query.tuple, sentBy: query.sender),
+            guard found.isEmpty, query.handsOver, let record = state.liveRecord(of: query.tuple, sentBy: query.sender),
                 record.value.isOwnedByEntry,
                 query.hints.contains(where: { batch.view.hasPortWithoutZone($0.port, record.key.owner) })
-            else { return isFound }
-            return adopt(record.key, record.value, &batch)
+            else { return found }
+            return adopt(record.key, record.value, &batch) ? [record.key] : []
+        }
+    }
+
+    /// Replaces or ends a zone's record whose connection has closed, although no sweep has seen that yet.
+    private func correct(_ record: StoredRecord, in zone: UInt16, _ batch: inout Batch) {
+        guard record.value.isOwnedByEntry, let port = batch.view.port(zone),
+            record.key.owner == batch.view.fabric.trackingID(of: port),
+            !state.isRestoring(batch.view.fabric.ports[Int(port.value)].tunnelKey)
+        else { return }
+        if let entry = tracker.find(record.key.tuple, in: zone, now: batch.now), entry.tuple == record.key.tuple {
+            if entry.label.isClient, entry.phase.hasEnded || !entry.isCopied(by: record.value) {
+                publish(entry, &batch)
+            }
+        } else if tracker.find(record.value.translated.reversed, in: zone, now: batch.now) != nil {
+            // A missing entry alone may be the result of a flush.
+            end(record, &batch)
         }
     }
 }
@@ -262,6 +289,14 @@ extension DatapathConnection {
         label.isDNS = record.value.label.isDNS
         self.init(zone: zone, record.value.delivered, translated: record.value.delivered, label, used: record.used)
         if !label.isReservation { phase = record.value.phase }
+    }
+
+    /// The reservation as its rows describe it.
+    func following(_ life: ConnectionLife?) -> DatapathConnection {
+        var current = self
+        current.phase = life?.trackingPhase ?? (tuple.ipProtocol == IPProtocol.tcp ? .synSent : .unanswered)
+        current.used = max(used, life?.used ?? 0)
+        return current
     }
 
     func isCopied(by record: EntryRecord) -> Bool {

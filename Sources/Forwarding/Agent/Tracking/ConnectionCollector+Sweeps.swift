@@ -31,6 +31,12 @@ extension ConnectionCollector {
                     }
                     return
                 }
+                // Following a reservation costs simulations, and a silent one has no news until it is idle.
+                if scope == .active, entry.label.isReservation, now > entry.used + 2 * Self.refreshInterval,
+                    !entry.isIdle(now: now)
+                {
+                    return
+                }
                 guard enforceLifetime(of: entry, at: port, &batch), entry.label.isClient else { return }
                 guard batch.view.scope.hasRecords else {
                     if !entry.label.isReservation { handOver(entry, &batch) }
@@ -65,17 +71,17 @@ extension ConnectionCollector {
         let wanted = min(Self.reviewInterval, shortest.map { UInt64($0) * 250_000_000 } ?? .max)
         progress.nextReview = now &+ max(wanted, min(count * 50_000, Self.reviewInterval))
         noticeFlush(inAllZones: true, now: now)
-        endVanished(except: seen, progress, now: now)
+        endVanished(except: seen, now: now)
     }
 
     /// Removes an entry whose lifetime is over, and parks one that the table would drop too early. Returns whether it stays.
     private func enforceLifetime(of entry: DatapathConnection, at port: PortIndex, _ batch: inout Batch) -> Bool {
-        var current = entry
-        if entry.label.isClient, entry.label.isReservation { current = followingRows(entry, at: port, &batch) }
-        let lifetime = lifetime(of: current, for: batch.view.owner(of: entry, at: port))
-        if batch.now > current.used + lifetime
-            || entry.label.isClient && entry.label.isReservation && current.phase.hasEnded
-        {
+        let isReservation = entry.label.isClient && entry.label.isReservation
+        let life = isReservation ? lifeOfRows(entry, at: port, &batch) : nil
+        let current = isReservation ? entry.following(life) : entry
+        // A reservation lasts as long as its rows, also after the second FIN, when segments may still be repeated.
+        let lifetime = life == nil ? lifetime(of: current, for: batch.view.owner(of: entry, at: port)) : .max / 2
+        if batch.now > current.used + lifetime || life?.phase == .closed {
             remove(entry, &batch)
             return false
         }
@@ -98,11 +104,16 @@ extension ConnectionCollector {
         }
     }
 
+    /// Whether a record is that of a reservation which the table has dropped, although its connection goes on.
+    private func isKeptByRows(_ record: StoredRecord, now: UInt64) -> Bool {
+        record.value.label.isReservation && record.rows.allSatisfy { state.life(of: $0, now: now)?.isFinished == false }
+    }
+
     /// Ends the records of open zones that have no entry. Sweeps skip idle entries, so they miss a server's reset. And a host
     /// that was away may bring back the record of a connection that has ended since.
-    private func endVanished(except seen: Set<Tag>, _ progress: Progress, now: UInt64) {
+    func endVanished(except seen: Set<Tag>, now: UInt64) {
         withBatch(now) { batch in
-            let incomplete = batch.view.closed.union(progress.barriers.flatMap(\.zones.keys))
+            let incomplete = batch.view.closed.union(batch.view.incomplete)
             let zones = batch.view.zonesByTrackingID(batch.view.keys.keys.filter { !incomplete.contains($0) })
             let vanished = state.records { key, record in
                 !record.phase.hasEnded && zones[key.owner] != nil
@@ -111,6 +122,9 @@ extension ConnectionCollector {
             for record in vanished {
                 guard let zone = zones[record.key.owner], tracker.find(record.key.tuple, in: zone, now: now) == nil
                 else { continue }
+                if isKeptByRows(record, now: now), tracker.add(DatapathConnection(client: record, in: zone), now: now) {
+                    continue
+                }
                 end(record, &batch)
             }
         }

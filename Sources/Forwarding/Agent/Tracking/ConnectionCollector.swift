@@ -56,6 +56,8 @@ package final class ConnectionCollector: Sendable {
         var unusedPorts: Set<UInt32> = []
         /// Closed zones that have no barrier yet.
         var closed: Set<UInt16> = []
+        /// Zones whose barriers still expect records, even if a timeout has opened them.
+        var incomplete: Set<UInt16> = []
         /// Whether no port has just arrived in them, so that this host's own records may be restored at once.
         var trustsOwnRecords = false
         var settledAt: UInt64 = 0
@@ -229,9 +231,10 @@ package final class ConnectionCollector: Sendable {
         let (ended, addresses) = (EndingSet(endings), Set(endings.map(\.address)))
         progress.withLock { _ in
             withBatch(now) { batch in
-                visit(.all, &batch) { entry, _ in
+                visit(.all, &batch) { entry, batch in
                     guard let port = before.port(entry.zone) else { return }
-                    if entry.isEnded(by: ended, addresses, at: port, fabric, &simulator) { tracker.remove(entry) }
+                    // The record may be that of an earlier connection to another server, which the endings don't cover.
+                    if entry.isEnded(by: ended, addresses, at: port, fabric, &simulator) { remove(entry, &batch) }
                 }
             }
         }

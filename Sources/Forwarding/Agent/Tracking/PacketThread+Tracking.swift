@@ -39,6 +39,8 @@ extension PacketThread {
         if case .awaitRestore(let closed)? = simulator.verdict.tracking?.task {
             return !holdsForRestore(packet, of: closed)
         }
+        // The datagram before a fragmented one may have an entry that isn't committed yet.
+        if key.ipFragment == FragmentKind.first { thread.synchronize() }
         guard let collector, let pass = key.trackingPass else { return true }
         let (match, role) = (key.trackingMatch, simulator.verdict.tracking?.role)
         if let match, !match.label.isReservation {
@@ -48,6 +50,8 @@ extension PacketThread {
             }
             // A datagram or a SYN may go to another server. Rows reset a segment, unless its server still serves.
             let isNew = obstacle == .otherTarget && (key.isSYN || key.ipProtocol == IPProtocol.udp)
+            // The pending commit of an earlier packet would turn the reservation back into an entry.
+            thread.synchronize()
             collector.release(key.tuple, in: pass.zone, keepingConnection: !isNew, now: now)
             return !looksUpAgain(packet, pass, attempt, thread)
         }
@@ -55,11 +59,18 @@ extension PacketThread {
             return !looksUpAgain(packet, pass, attempt, thread)
         }
         noteTrackedUpcall(role, at: port)
-        // Several first packets may wait for the node together, such as the A and AAAA queries of one socket.
-        guard role != nil, case .commit(let commit)? = simulator.verdict.tracking?.atSender, commit.label.target != 0
-        else {
-            return true
+        // Several first packets may wait for the node together, such as the A and AAAA queries of one socket. The first one's
+        // entry must not get another server, nor rows beside it.
+        if simulator.verdict.fragmentSize > 0, match == nil, pass.kind == .sent {
+            thread.synchronize()
+            guard collector.tracker.find(key.tuple, in: pass.zone, now: now)?.label.isClient == true else {
+                return true
+            }
+            collector.release(key.tuple, in: pass.zone, keepingConnection: true, now: now)
+            return !looksUpAgain(packet, pass, attempt, thread)
         }
+        guard role != nil, case .commit(let commit)? = simulator.verdict.tracking?.atSender, commit.label.target != 0
+        else { return true }
         thread.synchronize()
         guard let entry = collector.tracker.find(key.tuple, in: commit.zone, now: now), !entry.phase.hasEnded else {
             return true
@@ -152,20 +163,29 @@ extension PacketThread {
     /// What a packet that rows have decided must wait for.
     enum OwnerNeed {
         case nothing
-        /// An ICMP error: records and rows may be those of an earlier connection with the same tuple.
+        /// An ICMP error: the record may be that of an earlier connection with the same tuple.
         case freshRecord
+        /// An ICMP error: the sender's entry has no record here, so only earlier connections could translate the error.
+        case record
         /// Another host's entry owns the connection, so rows would translate the packet differently or not at all.
         case handOver
+
+        var isOfError: Bool { self == .freshRecord || self == .record }
+        /// Whether the packet is dropped if it can't wait.
+        var isRequired: Bool { self == .record || self == .handOver }
     }
 
     /// Has this host publish or hand over the entry that the last simulation lacks. Otherwise adds the query to the verdict.
     func consultOwner(_ packet: borrowing UpcallPacket, at port: PortIndex, _ attempt: Attempt) -> OwnerNeed {
-        guard simulator.verdict.tracking?.role == nil, simulator.verdict.readsRows || simulator.verdict.hasBorrowedRows,
+        let isStateful = simulator.verdict.readsRows || simulator.verdict.hasBorrowedRows
+        // The verdict doesn't list the rows that an ICMP error has matched.
+        guard simulator.verdict.tracking?.role == nil, isStateful || !simulator.verdict.isCacheable,
             var query = entryQuery(for: packet, at: port)
         else { return .nothing }
+        let isError = query.tuple.ipProtocol != packet.key.ipProtocol
+        guard isStateful || isError else { return .nothing }
         let isOwned =
             query.handsOver && state.liveRecord(of: query.tuple, sentBy: query.sender)?.value.isOwnedByEntry == true
-        let isError = query.tuple.ipProtocol != packet.key.ipProtocol && attempt == .first
         // A datagram that rows let through usually begins its connection.
         let isSuspect =
             lacksState || picksUp(packet.key) || answersUnknownSYN(packet.key)
@@ -176,15 +196,26 @@ extension PacketThread {
         }
         let sent = FlowKey(query.tuple, from: packet.key.etherSource, to: packet.key.etherDestination)
         query.hints = simulator.ownerHints(for: sent, at: port)
-        let isAnswered = collector?.answer(query, now: now) ?? false
+        let isAnswered = collector?.answer(query, now: now).isEmpty == false
         simulate(packet, at: port)
-        if isAnswered { return .nothing }
-        let zone = isError ? epoch.tracking.zones[epoch.fabric.tag(port)] : nil
-        let isServed =
-            zone.flatMap { collector?.tracker.find(query.tuple, in: $0, now: now) }?.label.isReservation == false
-        guard isOwned || isSuspect || isServed else { return .nothing }
-        simulator.noteMissing(.entry(query))
-        return isOwned ? .handOver : isServed ? .freshRecord : .nothing
+        if isAnswered, !isError { return .nothing }
+        let need =
+            isOwned
+            ? .handOver
+            : isError ? need(ofErrorAbout: query, at: port, isFresh: isAnswered || attempt != .first) : .nothing
+        if need != .nothing || isSuspect && !isAnswered { simulator.noteMissing(.entry(query)) }
+        return need
+    }
+
+    private func need(ofErrorAbout query: EntryQuery, at port: PortIndex, isFresh: Bool) -> OwnerNeed {
+        guard let zone = epoch.tracking.zones[epoch.fabric.tag(port)],
+            let label = collector?.tracker.find(query.tuple, in: zone, now: now)?.label, !label.isClient,
+            !label.isReservation
+        else { return .nothing }
+        guard let record = state.liveRecord(of: query.tuple, sentBy: query.sender)?.value,
+            record.label.isReservation || record.claimant == label.claimant
+        else { return .record }
+        return isFresh ? .nothing : .freshRecord
     }
 
     /// Reserves the tuples of the last simulated packet in its client's zone, if it needs that and lacks it.
@@ -253,11 +284,15 @@ extension PacketThread {
     private func reopensByRows(_ packet: borrowing UpcallPacket, to server: PortIndex, _ thread: any DatapathThread)
         -> Bool
     {
-        guard let (client, request) = simulator.sender(of: packet.key, to: server),
-            let number = epoch.number(of: client),
-            let use = simulator.verdict.translations.first,
-            packet.key.isSYN || state.life(of: use)?.isAnswered == false
+        guard case (let client, var request)? = simulator.sender(of: packet.key, to: server),
+            let number = epoch.number(of: client)
         else { return false }
+        let zone = epoch.tracking.zones[epoch.fabric.tag(client)]
+        let reservation = zone.flatMap { collector?.tracker.find(request.tuple, in: $0, now: now) }
+        if let reservation { request.etherSource = reservation.label.clientMAC }
+        // A verdict that waits for the client's MAC lists no rows.
+        let life = simulator.verdict.translations.first.flatMap { state.life(of: $0) }
+        guard life != nil || reservation != nil, packet.key.isSYN || life?.isAnswered != true else { return false }
         var original = packet.owned()
         original.bytes.withUnsafeMutableBytes { bytes in
             let rewriter = FrameRewriter(
@@ -269,7 +304,7 @@ extension PacketThread {
         }
         original.key = FlowKey()
         original.key.inPort = number.value
-        if let zone = epoch.tracking.zones[epoch.fabric.tag(client)] {
+        if let zone {
             original.key.recirculationID = TrackingPass(.sent, zone: zone).id
             original.key.trackingMatch = TrackingMatch(
                 TrackingLabel(isClient: true, peer: TrackingLabel.reservationPeer), isReply: false)

@@ -32,6 +32,7 @@ package final class UserspaceTracker: ConnectionTracker {
     private let seed: UInt64
     private let limit: Int
     private let isRetired = Atomic(false)
+    private let lastSweep = Atomic<UInt64>(0)
     private static let portAttempts: UInt64 = 128
 
     /// - Parameter seed: a secret, so that nobody can choose tuples that collide.
@@ -161,6 +162,8 @@ package final class UserspaceTracker: ConnectionTracker {
     }
 
     package func sweep(_ scope: TrackerSweep, now: UInt64, _ body: (DatapathConnection) -> Void) {
+        // An entry is visited once after it has become idle, so that it can be parked in time.
+        let before = scope == .active ? lastSweep.exchange(now, ordering: .relaxed) : now
         for shard in shards {
             let (wanted, expired) = shard.table.withLock { table in
                 var (wanted, expired): ([DatapathConnection], [(key: Key, value: TrackerEntry)]) = ([], [])
@@ -169,7 +172,7 @@ package final class UserspaceTracker: ConnectionTracker {
                         expired.append((key, entry))
                     } else if scope == .all || entry.label.isClient && !entry.label.isDNS {
                         let connection = Self.connection(key, entry)
-                        if scope == .all || !connection.isIdle(now: now) { wanted.append(connection) }
+                        if scope == .all || !connection.isIdle(now: before) { wanted.append(connection) }
                     }
                 }
                 for (key, _) in expired { table.entries[key] = nil }

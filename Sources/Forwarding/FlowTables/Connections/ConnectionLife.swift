@@ -243,7 +243,13 @@ extension ConnectionLife {
     ///
     /// - Returns: `nil` if both have the same stamp.
     func givesWay(to other: ConnectionLife, _ otherStamp: RowStamp, from stamp: RowStamp) -> Bool? {
-        switch (isShared, other.isShared) {
+        // One host's stamps are in order, while ages are rounded.
+        if otherStamp != stamp, otherStamp.origin == stamp.origin,
+            max(used, other.used) - min(used, other.used) < 1_000_000_000
+        {
+            return otherStamp > stamp
+        }
+        return switch (isShared, other.isShared) {
         case (false, false): other.used >= used
         // Ages are rounded, so a connection's last packet may seem later than the SYN that followed it.
         case (false, true): otherStamp > stamp || other.used > used && !other.isFinished

@@ -56,7 +56,9 @@ extension Simulator {
         }
         verdict.connectionTags.append(.connection(tuple, zone: place.device))
         readFlags()
-        if let match = knownConnection(tuple, zone: place.device, flags: key.tcpFlags) {
+        // A segment that has just been given a server can't continue a connection that has ended there.
+        let flags = verdict.translations.contains { $0.isNew && $0.isRedirected } ? TCPFlags.syn : key.tcpFlags
+        if let match = knownConnection(tuple, zone: place.device, flags: flags) {
             let use = ConnectionUse(
                 zone: place.device, tuple: tuple, isNew: false, isReturn: match.isReturn, opensBlocked: match.isBlocked)
             verdict.connections.append(use)

@@ -74,7 +74,9 @@ extension Simulator {
     /// Whether the last simulated packet is forwarded by rows that all exist.
     package var isKnownConnection: Bool {
         mutating get {
+            // The row of a datagram that was dropped lets nothing in until its receiver has sent one.
             !verdict.outputs.isEmpty && !verdict.beginsConnection
+                && !verdict.connections.contains(where: \.opensBlocked)
                 && !(verdict.connections.isEmpty && verdict.translations.isEmpty)
         }
     }
@@ -102,6 +104,11 @@ extension Simulator {
     /// - Parameter request: as the server gets it.
     package mutating func sender(of request: FlowKey, to server: PortIndex) -> (port: PortIndex, request: FlowKey)? {
         walk(SimulatedPacket(request.reply), at: server)
+        // The client is behind a router's port, and has been sent no packet lately. Its MAC stays unknown.
+        if let wait = verdict.wait {
+            let port = portRecords[Int(wait.port.value)]
+            return port.attachment == .local ? (wait.port, FlowKey(key.tuple.reversed, from: .zero, to: port.mac)) : nil
+        }
         guard isKnownConnection, verdict.translations.contains(where: \.isReturn), let back = soleDelivery,
             verdict.outputs[0].destination == .local(back.port)
         else { return nil }

@@ -27,7 +27,8 @@ extension Simulator {
         if let sent = soleDelivery {
             let translations = verdict.translations
             let assumption = Assumption(
-                role: .reply, entryHost: isPublished(from: client) ? scope.ownEntryNumber : 0,
+                role: .reply, client: (reply.etherDestination, client),
+                entryHost: isPublished(from: client) ? scope.ownEntryNumber : 0,
                 translations: translations.isEmpty ? nil : translations)
             let found = walk(trip.reply(to: sent, translations), at: sent.port, assumption, &trip)
             if let back = soleDelivery {

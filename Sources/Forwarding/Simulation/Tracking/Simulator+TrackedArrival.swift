@@ -124,8 +124,11 @@ extension Simulator {
         if label.map({ $0.isClient ? pass.kind == .request : $0.claimant == pass.claimant }) != true {
             if state.isRestoring(record.tunnelKey) { return awaitRestore(of: port) }
             if label != nil {
-                let claimant = state.record(of: key.tuple.reversed, sentBy: fabric.trackingID(of: port))?.value.claimant
-                if key.isSYN || key.ipProtocol == IPProtocol.udp && claimant != pass.claimant {
+                let known = state.record(of: key.tuple.reversed, sentBy: fabric.trackingID(of: port))?.value
+                let claimant = known?.claimant
+                // The record of an unanswered connection may be that of the very datagram that collides.
+                let isOwner = claimant == pass.claimant && known?.phase.isAnswered == true
+                if key.isSYN || key.ipProtocol == IPProtocol.udp && !isOwner {
                     return sendBack(from: port, pass)
                 }
                 verdict.isCacheable = false

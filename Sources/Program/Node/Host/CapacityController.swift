@@ -83,11 +83,12 @@ extension Alarm {
             case .groups: ("joins are ignored", "join fewer groups, or turn the bridge's multicast snooping off")
             case .routes: ("further routes are ignored", "have the BGP peer announce fewer routes, or a default route")
             case .healths: ("further members count as healthy", "split the pool")
+            case .flows: ("further packets are forwarded slowly, one by one", flood)
             case .sourcePorts: ("new connections are refused", "give the SNAT rule more addresses or ports")
             }
         self.init(
             .capacity, about: "\(tenant) \(resource)",
             "tenant \(tenant) has reached \(resource.limit)\(place.map { " at \($0)" } ?? ""), so \(effect)",
-            remedy: remedy)
+            remedy: "\(remedy); this alarm ends five minutes after the last refusal")
     }
 }

@@ -84,8 +84,9 @@ extension TrackingCluster {
 
     /// Applies the current topology, as ``Agent/apply(_:beforeForwarding:)`` does.
     func adopt(_ host: FlowHost) {
-        guard let node = host.node, host.topology.revision != topology.revision else { return }
-        let before = Fabric(host.topology, localHost: host.name)
+        guard let node = host.node, host.topology.revision != topology.revision,
+            let before = timers[host.number]?.fabric
+        else { return }
         host.topology = Self.derive(topology, on: host.name)
         let difference = TopologyDifference(from: before.topology, to: host.topology)
         publish(host, changed: difference.tags(from: before.topology, to: host.topology))
@@ -108,6 +109,7 @@ extension TrackingCluster {
         node.collector.follow(fabric, scope, node.replication, peers: others, now: now)
         let old = timers[host.number]?.scope ?? scope
         timers[host.number]?.scope = scope
+        timers[host.number]?.fabric = fabric
         let epoch = FlowNode.epoch(host, host.topology, node.replication, others, tracking: scope, fabric: fabric)
         node.thread.post(.epoch(epoch, changed: changed.union(scope.changes(from: old, localPorts: []))))
         node.thread.wake(host.datapath)
@@ -146,11 +148,25 @@ extension TrackingCluster {
         return host.datapath.tracker.find(tuple, in: zone, now: now)?.label.isReservation == false
     }
 
+    /// Whether a host has written a live record of another connection with one of these tuples. That connection has ended, which
+    /// only the host's entries tell so far.
+    func hasRecord(by host: FlowHost, contradicting tuple: ConnectionTuple, _ seen: ConnectionTuple) -> Bool {
+        hosts.compactMap(\.node?.table).contains { table in
+            !table.records { key, record in
+                record.host == .host(host.name) && !record.phase.hasEnded
+                    && (key.tuple == tuple) != (record.delivered == seen)
+            }.isEmpty
+        }
+    }
+
     /// Whether a table outside these hosts describes a connection.
     ///
-    /// - Parameter seen: its requests as the server gets them.
+    /// - Parameters:
+    ///   - seen: its requests as the server gets them.
+    ///   - isEstablished: whether rows count only if they know of the handshake, or of a UDP reply.
     func hasCopy(
-        of tuple: ConnectionTuple, _ seen: ConnectionTuple, isEntry: Bool, tenant: String, outside lost: [FlowHost]
+        of tuple: ConnectionTuple, _ seen: ConnectionTuple, isEntry: Bool, tenant: String, outside lost: [FlowHost],
+        isEstablished: Bool = false
     ) -> Bool {
         let devices = Set(
             topology.bridges.keys.filter { $0.tenant == tenant }.map(Tag.bridge)
@@ -162,9 +178,11 @@ extension TrackingCluster {
             }
             let rows = table.translations(limit: 1) {
                 devices.contains($0.zone) && $0.reply == seen.reversed && !$0.life.isFinished && $0.stamp != .none
+                    && !(isEstablished && [.opening, .unanswered].contains($0.life.phase))
             }
             let plain = table.connections(limit: 1) {
                 devices.contains($0.zone) && $0.tuple == seen && seen == tuple && $0.stamp != .none
+                    && !(isEstablished && [.opening, .unanswered].contains($0.life.phase))
             }
             return isEntry ? !records.isEmpty : !rows.isEmpty || !plain.isEmpty
         }

@@ -28,6 +28,7 @@ final class TrackingCluster {
     /// What the simulation keeps for a host's node.
     struct Timers {
         var scope = TrackingScope()
+        var fabric: Fabric?
         var replication: UInt64 = 0
         var collector: UInt64 = 0
     }

@@ -45,6 +45,9 @@ extension TrackingWorld {
         case .flush:
             excuseUnreplicated(on: host, outside: [])
             cluster.flush(host)
+            // The node first restores its zones from its own copies of records, which may be a second old.
+            unsteadyUntil = max(
+                unsteadyUntil, cluster.now + ConnectionCollector.stepInterval + 20 * FlowWorld.millisecond)
             unnoticedFlush = (
                 host, cluster.now + ConnectionCollector.stepInterval, host.node?.collector.counters.flushes
             )
@@ -101,60 +104,16 @@ extension TrackingWorld {
         cluster.wait(milliseconds: 1200)
         cluster.cutOff = nil
         cluster.wait(milliseconds: 300)
-    }
-
-    // MARK: - Excuses
-
-    /// Gives up the connections whose state is only on a host that is about to lose it.
-    ///
-    /// - Parameters:
-    ///   - lost: the hosts whose tables don't count.
-    ///   - keepsEntries: whether the datapath's entries survive, so that only rows are lost.
-    private func excuseUnreplicated(
-        on host: FlowHost, outside lost: [FlowHost], keepsEntries: Bool = false,
-        where isMeant: (Connection) -> Bool = { _ in true }
-    ) {
-        for one in connections where isMeant(one) {
-            guard let seen = one.seen?.tuple else { continue }
-            let isOwnedByEntry = cluster.hasEntry(one.tuple, at: one.client)
-            // A flush leaves the rows, and a node's crash the kernel's entries.
-            if isOwnedByEntry ? keepsEntries || cluster.host(of: one.client) !== host : lost.isEmpty { continue }
-            let tenant = one.client.device.tenant
-            if cluster.hasCopy(of: one.tuple, seen, isEntry: isOwnedByEntry, tenant: tenant, outside: lost) { continue }
-            // Sweeps must have replicated what has been open or in use for long enough.
-            require(
-                !isOwnedByEntry || one.phase != .open || cluster.loss.gossip > 0
-                    || cluster.now < max(one.lastPacket, unsteadyUntil) + 2 * FlowWorld.second,
-                "\(one.tuple) has no record after two seconds")
-            abandon(port: one.tuple.sourcePort, "sole copy lost")
-        }
-    }
-
-    /// Until its next step, a node doesn't know of a flush. Its flows meanwhile take any SYN or datagram for a new connection.
-    func excuseInFlushWindow(_ one: Connection) -> Bool {
-        guard let (host, until, noticed) = unnoticedFlush, cluster.now <= until, !one.isTCP || one.seen == nil,
-            ([one.client] + one.servers).contains(where: { cluster.host(of: $0) === host }),
-            host.node?.collector.counters.flushes == noticed
-        else { return false }
-        let rivals = connections.filter { $0.tuple.sourcePort == one.tuple.sourcePort }
-        if rivals.isEmpty { return false }
-        abandon(port: one.tuple.sourcePort, "sent before a flush was noticed")
-        return true
-    }
-
-    /// The remains of a lost connection may take its port for another one's, so those with the same port go too.
-    private func abandon(port: UInt16, _ reason: String) {
-        let count = connections.count
-        connections.removeAll { $0.tuple.sourcePort == port }
-        abandonedPorts.insert(port)
-        counts["excused: \(reason)", default: 0] += count - connections.count
-        say("  source port \(port): \(reason)")
+        // The others don't wait for the host's answers until they hear from it again, and comparisons are retried each second.
+        unsteadyUntil = max(unsteadyUntil, cluster.now + FlowWorld.second)
     }
 
     // MARK: - Load and replacement
 
     private func burst() {
         var new = plan(from: anyClient(), port: openPort)
+        // Nodes follow a change of quotas at their next step.
+        cluster.wait(milliseconds: 2 * ConnectionCollector.stepInterval / FlowWorld.millisecond)
         var upcalls = 0
         let (gap, loss) = (exchange(&cluster.packetGap, with: 0), exchange(&cluster.loss, with: (0, 0)))
         defer { (cluster.packetGap, cluster.loss) = (gap, loss) }
@@ -184,20 +143,24 @@ extension TrackingWorld {
     }
 
     private func replace(_ machine: PortPath) {
-        // Endings go by address, so those of the decoy and its twin would end each other's connections.
-        guard isGuarded(machine), machine.name != "m23" else { return }
+        guard isGuarded(machine) || machine.name == "decoy" else { return }
         nextPort += 2
         rebind(machine, host: cluster.topology.ports[machine]?.host, interface: "tap\(nextPort)")
         awaitSteadiness()
-        for one in connections {
+        for one in connections where isGuarded(machine) {
             guard let (server, seen) = one.seen else { continue }
             if one.client == machine { expectNothing(seen.reversed, Self.ack, from: server, to: machine) }
             if server == machine, one.service != openPort {
                 expectNothing(one.tuple, Self.ack, from: one.client, to: machine)
             }
         }
-        let ended = connections.filter { [$0.client, $0.seen?.port].contains(machine) }
-        connections.removeAll { [$0.client, $0.seen?.port].contains(machine) }
+        // Connections end by address, so those of a workload with the same one may end too.
+        let twins = machines.filter {
+            $0.device.tenant == machine.device.tenant && address(of: $0, .ipv4) == address(of: machine, .ipv4)
+        }
+        let ended = connections.filter { one in twins.contains { $0 == one.client || $0 == one.seen?.port } }
+        connections.removeAll { one in ended.contains { $0.tuple == one.tuple } }
+        abandoned.formUnion(ended.filter { $0.client != machine && $0.seen?.port != machine }.map(\.tuple))
         finished += ended.filter { !$0.isTCP }
     }
 }

@@ -38,6 +38,7 @@ extension TrackingWorld {
             cluster.awaitArrival()
             arrivals += cluster.arrivals
         }
+        guard isTelling else { return arrivals }
         let host = cluster.host(of: from)?.name ?? ""
         say(
             "\(cluster.now / FlowWorld.millisecond) ms: \(from) \(host): \(key.tuple), \(frames.count > 1 ? "fragments" : "\(key.tcpFlags)") -> "
@@ -47,14 +48,17 @@ extension TrackingWorld {
     }
 
     /// Sends a connection's packet until it arrives somewhere, for as long as its loss has a cause.
-    ///
-    /// - Returns: `nil` if the connection was excused meanwhile.
-    func deliver(_ frames: [[UInt8]], of connection: Connection, from: PortPath) -> [TrackingCluster.Arrival]? {
+    func deliver(_ frames: [[UInt8]], of connection: inout Connection, from: PortPath) -> [TrackingCluster.Arrival] {
         cluster.wait(milliseconds: cluster.packetGap)
-        if excuseInFlushWindow(connection) { return nil }
         for _ in 0..<Self.attempts {
+            noteFlushWindow(&connection)
             let (lost, wasSteady) = (cluster.lost, cluster.isSteady && cluster.now >= unsteadyUntil)
-            let arrivals = send(frames, from: from)
+            var arrivals = send(frames, from: from)
+            // A router reports a neighbor as unreachable for three seconds if the network has lost all its solicitations.
+            let sent = TrackingCluster.key(of: frames[0]).tuple
+            if !wasSteady || cluster.loss != (0, 0), !arrivals.isEmpty, arrivals.allSatisfy({ $0 == (from, sent) }) {
+                (arrivals, unsteadyUntil) = ([], max(unsteadyUntil, cluster.now + 300 * FlowWorld.millisecond))
+            }
             guard arrivals.isEmpty, !wasSteady || cluster.lost > lost else { return arrivals }
             counts["repeated packets", default: 0] += 1
             // A host that has found no state doesn't ask again at once.
@@ -82,6 +86,14 @@ extension TrackingWorld {
             guard let one = connections.last, let seen = one.seen, one.client.device.tenant != sender.device.tenant,
                 isGuarded(one.client)
             else { return }
+            // Both tenants use the same addresses and ports for SNAT, so the packet may belong to the sender's own tenant.
+            if one.publicAddress != nil {
+                let (uplink, tuple) = (machine(seen.port.name, like: sender), seen.tuple.reversed)
+                let arrivals = send([frame(tuple, 0, from: uplink, to: one.client)], from: uplink)
+                return require(
+                    arrivals.allSatisfy { $0.port.device.tenant == sender.device.tenant },
+                    "\(tuple) from \(uplink) became \(arrivals)")
+            }
             expectNothing(
                 seen.tuple.reversed, flags, from: machine(seen.port.name, like: sender),
                 to: machine(one.client.name, like: sender))

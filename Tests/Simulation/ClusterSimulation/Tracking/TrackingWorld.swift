@@ -48,6 +48,10 @@ package final class TrackingWorld {
         var phase = TrackingPhase.synSent
         var opened: UInt64 = 0
         var lastPacket: UInt64 = 0
+        /// Whether only a crashed host knew that it is established, and no packet has shown that since.
+        var hasLostPhase = false
+        /// Why it may break although its own state has a copy.
+        var excuse: String?
 
         var isTCP: Bool { tuple.ipProtocol == IPProtocol.tcp }
     }
@@ -56,6 +60,7 @@ package final class TrackingWorld {
     let cluster: TrackingCluster
     let machines: [PortPath]
     let say: (String) -> Void
+    let isTelling: Bool
     var connections: [Connection] = []
     var finished: [Connection] = []
     var openPort: UInt16 = 80
@@ -65,8 +70,8 @@ package final class TrackingWorld {
     var unsteadyUntil: UInt64 = 0
     /// The host whose table was flushed last, the time of its node's next step, and the flushes that the node had noticed before.
     var unnoticedFlush: (host: FlowHost, until: UInt64, noticed: UInt64?)?
-    /// The source ports of excused connections. Their remains may be anywhere.
-    var abandonedPorts: Set<UInt16> = []
+    /// Excused connections. Their clients still use their tuples.
+    var abandoned: Set<ConnectionTuple> = []
     var capturedPort: PortPath?
     private var toldState: [String] = []
     /// The source port of a connection whose state is printed whenever it changes.
@@ -76,9 +81,9 @@ package final class TrackingWorld {
     private static let steps = 2000
     static let (syn, synAck, ack, fin, reset): (UInt8, UInt8, UInt8, UInt8, UInt8) = (2, 0x12, 0x10, 0x11, 4)
 
-    package init(seed: UInt64, bug: Bug? = nil, say: @escaping (String) -> Void = { _ in }) {
+    package init(seed: UInt64, bug: Bug? = nil, isTelling: Bool = false, say: @escaping (String) -> Void = { _ in }) {
         random = SeededRandom(seed: seed)
-        self.say = say
+        (self.say, self.isTelling) = (say, isTelling)
         let topology = TrackingNetwork.topology(open: openPort)
         machines = topology.ports.values.filter { $0.interface != nil }.map(\.path).sorted()
         cluster = TrackingCluster(topology, bug: bug, seed: ~seed)
@@ -91,7 +96,7 @@ package final class TrackingWorld {
             switch pick(0..<1000) {
             case ..<130: openSome()
             case ..<880: if !connections.isEmpty { advance(pick(connections.indices)) }
-            case ..<895: if !connections.isEmpty { sendError(about: pick(connections)) }
+            case ..<895: if !connections.isEmpty { sendError(about: pick(connections.indices)) }
             case ..<975: intrude()
             default: disturb()
             }
@@ -201,7 +206,7 @@ package final class TrackingWorld {
         }
         // A client's own stack uses no tuple twice. Nobody can tell when a UDP session has ended.
         let rivals = connections + finished.filter { !$0.isTCP }
-        guard !rivals.contains(where: { $0.tuple == new.tuple }), !abandonedPorts.contains(new.tuple.sourcePort) else {
+        guard !rivals.contains(where: { $0.tuple == new.tuple }), !abandoned.contains(new.tuple) else {
             return
         }
         open(new, packets: pick([0, 2, 2, 30]))
@@ -209,18 +214,19 @@ package final class TrackingWorld {
 
     func open(_ planned: Connection, packets: Int) {
         var new = planned
+        (new.seen, new.excuse, new.hasLostPhase) = (nil, nil, false)
         guard new.service == openPort || !isGuarded(new.servers[0]) else {
             return expectNothing(new.tuple, Self.syn, from: new.client, to: new.servers[0])
         }
         let frames = [frame(new.tuple, Self.syn, from: new.client, to: new.servers[0])]
-        guard let arrivals = deliver(frames, of: new, from: new.client) else { return }
+        let arrivals = deliver(frames, of: &new, from: new.client)
         guard arrivals.count == 1, let seen = arrivals.first, new.servers.contains(seen.port),
             seen.tuple.source == new.publicAddress ?? new.tuple.source,
             seen.tuple.destination
                 == (new.publicAddress == nil ? address(of: seen.port, new.tuple.family) : new.tuple.destination),
             seen.tuple.destinationPort == new.service,
             !connections.contains(where: { $0.seen.map { $0 == seen } == true })
-        else { return require(false, "the first packet of \(new.tuple) from \(new.client) became \(arrivals)") }
+        else { return fail(new, "the first packet of \(new.tuple) from \(new.client) became \(arrivals)") }
         if seen.tuple.sourcePort != new.tuple.sourcePort, new.publicAddress == nil {
             counts["changed ports", default: 0] += 1
         }
@@ -248,11 +254,17 @@ package final class TrackingWorld {
         let (sent, wanted) = isReply ? (seen.reversed, one.tuple.reversed) : (one.tuple, seen)
         let isLarge = mayFragment && !one.isTCP && sent.family == .ipv4 && pick(0..<25) == 0
         let whole = frame(sent, flags, from: sender, to: receiver, bytes: isLarge ? 1200 : 0)
-        guard let arrivals = deliver(isLarge ? Frame.fragments(whole, size: 1000) : [whole], of: one, from: sender)
-        else { return }
-        require(
-            arrivals.elementsEqual([(port: receiver, tuple: wanted)], by: ==),
-            "\(sent) with flags \(flags) from \(sender) became \(arrivals), not \(wanted) at \(receiver)")
+        let hadStandIn = cluster.losesDatapath.values.contains(true)
+        let arrivals = deliver(isLarge ? Frame.fragments(whole, size: 1000) : [whole], of: &one, from: sender)
+        guard arrivals.elementsEqual([(port: receiver, tuple: wanted)], by: ==) else {
+            return fail(
+                one, "\(sent) with flags \(flags) from \(sender) became \(arrivals), not \(wanted) at \(receiver)")
+        }
+        if isReply != one.isTCP {
+            // Only the counters of a flow know of this packet, and those of a stand-in are lost.
+            let establishes = one.hasLostPhase || one.phase == .unanswered || one.phase == .synReceived
+            one.hasLostPhase = establishes && hadStandIn && !cluster.hasEntry(one.tuple, at: one.client)
+        }
         if receiver == capturedPort, isReply, !isLarge, cluster.now > unsteadyUntil + FlowWorld.second, cluster.isSteady
         {
             require(cluster.captured.last == wanted, "a capture at \(receiver) saw \(cluster.captured), not \(wanted)")
@@ -269,7 +281,8 @@ package final class TrackingWorld {
     }
 
     /// Either end reports an ICMP error about the other's packet, which must arrive quoted as it was sent.
-    private func sendError(about one: Connection) {
+    private func sendError(about index: Int) {
+        var one = connections[index]
         guard let (server, seen) = one.seen else { return }
         let isByServer = Bool.random(using: &random) || !one.phase.isAnswered
         let (sender, receiver) = isByServer ? (server, one.client) : (one.client, server)
@@ -280,15 +293,21 @@ package final class TrackingWorld {
             destination: quoted.source, type: quoted.family == .ipv4 ? ICMP.unreachable : ICMPv6.packetTooBig,
             code: quoted.family == .ipv4 ? 4 : 0, rest: 1300,
             data: frame(quoted, Self.ack, from: receiver, to: sender).dropFirst(14))
-        guard let arrivals = deliver([error], of: one, from: sender) else { return }
-        require(
-            arrivals.elementsEqual([(port: receiver, tuple: wanted)], by: ==),
-            "an ICMP error about \(quoted) from \(sender) became \(arrivals), not \(wanted) at \(receiver)")
+        let arrivals = deliver([error], of: &one, from: sender)
+        guard arrivals.elementsEqual([(port: receiver, tuple: wanted)], by: ==) else {
+            return fail(
+                one, "an ICMP error about \(quoted) from \(sender) became \(arrivals), not \(wanted) at \(receiver)")
+        }
+        connections[index] = one
         counts["ICMP errors", default: 0] += 1
     }
 
     /// Drops the connections that Linux would have forgotten too, or nearly.
     private func forgetExpired() {
+        for one in connections where one.hasLostPhase {
+            let seconds = UInt64((one.isTCP ? TrackingPhase.synReceived : .unanswered).seconds - 8)
+            if cluster.now > one.opened + seconds * FlowWorld.second { abandon(one, "sole copy of its phase lost") }
+        }
         let expired = connections.filter { one in
             // Both ends have sent their FIN if only the last ACK is left.
             let seconds = one.phase == .closing && one.script.count == 1 ? 60 : UInt64(one.phase.seconds)

@@ -1,0 +1,69 @@
+// SPDX-License-Identifier: Apache-2.0
+import FlowState
+import FlowTables
+import TestSupport
+import Testing
+import Wire
+
+/// Records of conntrack entries, and queries for them, as other hosts send them.
+@Suite struct RecordTests {
+    private static let now: UInt64 = 1_000_000_000
+
+    private static func tuple(to last: UInt32, port: UInt16) -> ConnectionTuple {
+        ConnectionTuple(
+            source: IPAddress(IPv4Address(bits: 0x0a00_0101)),
+            destination: IPAddress(IPv4Address(bits: 0x0a00_0200 | last)),
+            sourcePort: port, destinationPort: 80, ipProtocol: IPProtocol.tcp)
+    }
+
+    private let key = EntryKey(owner: Wire.Tag(bits: 1), tuple(to: 100, port: 40_000))
+    private let delivered = tuple(to: 2, port: 1234)
+    private let table = StateTable()
+    private let rows: [PathRow]
+
+    init() {
+        let use = TranslationUse(
+            zone: Wire.Tag(bits: 7), original: key.tuple, reply: delivered.reversed, isNew: false, isReturn: false)
+        rows = [.translation(use), .connection(delivered, zone: Wire.Tag(bits: 8))]
+        let record = EntryRecord(
+            translated: delivered, label: TrackingLabel(isClient: true, peer: 100), phase: .open, lifetimeSeconds: 600,
+            server: Wire.Tag(bits: 2), delivered: delivered, claimant: 1, host: Wire.Tag(bits: 3),
+            charged: ConnectionOwner(tenant: Wire.Tag(bits: 4)), path: PackedPath(rows, after: key.tuple))
+        var entries = NewLogEntries()
+        table.set(RowStamps(origin: 1, offset: 1_700_000_000_000_000_000))
+        _ = table.publish(key, record, used: Self.now, newEntries: &entries)
+    }
+
+    private var query: [UInt8] {
+        let sent = delivered.reversed
+        return FlowReplication.key(
+            of: EntryQuery(sent, sentBy: Wire.Tag(bits: 2), handsOver: false, hints: [.init(port: 100, sent)]))
+    }
+
+    @Test func `the server's tuple finds the whole record on another host`() throws {
+        var tags: Set<Wire.Tag> = []
+        let other = StateTable()
+        try other.merge(try table.find(query, now: Self.now, unknown: &tags), now: Self.now, &tags)
+        #expect(other.record(key)?.value == table.record(key)?.value)
+        #expect(other.record(key)?.rows == rows)
+    }
+
+    @Test func `damaged records and queries are read or refused`() {
+        var random = SeededRandom(seed: SeededRandom.seed)
+        func damaged(_ bytes: [UInt8]) -> [UInt8] {
+            var copy = bytes
+            for _ in 0...Int.random(in: 0..<4, using: &random) {
+                copy[Int.random(in: copy.indices, using: &random)] = .random(in: .min ... .max, using: &random)
+            }
+            return Bool.random(using: &random) ? copy : Array(copy.prefix(Int.random(in: copy.indices, using: &random)))
+        }
+        let (other, row) = (StateTable(), table.allRows(now: Self.now))
+        var (tags, refused): (Set<Wire.Tag>, Int) = ([], 0)
+        for _ in 0..<20_000 {
+            if (try? other.merge(damaged(row), now: Self.now, &tags)) == nil { refused += 1 }
+            if (try? other.find(damaged(query), now: Self.now, unknown: &tags)) == nil { refused += 1 }
+        }
+        #expect(refused > 10_000)
+        #expect(other.records { _, _ in true }.contains { $0.rows != rows })
+    }
+}
