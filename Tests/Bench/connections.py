@@ -115,6 +115,10 @@ tenants:
         """The manifest has the rules."""
 
 
+class FirewallWithTimeouts(Firewall):
+    MANIFEST = Firewall.MANIFEST + "    timeouts: {{ tcpEstablished: 3600, udp: 120 }}\n"
+
+
 def processor_seconds():
     user, nice, system, _, _, hard, soft = map(int, Path("/proc/stat").read_text().split()[1:8])
     return (user + nice + system + hard + soft) / os.sysconf("SC_CLK_TCK")
@@ -218,6 +222,8 @@ def connections(options, work, datapath="userspace", prefix="hosts", has_nat=Tru
     systems = [Firewall(work, options.selvage, datapath, "selvage"), LinuxRouting(work, has_nat)]
     if options.before:
         systems.append(Firewall(work, options.before, datapath, "before"))
+    if not is_emulated:
+        systems.append(FirewallWithTimeouts(work, options.selvage, datapath, "timeouts"))
     if OpenVSwitch.missing():
         note("no peer: openvswitch-switch missing")
     elif not is_emulated:

@@ -16,6 +16,7 @@ from shop import TCP, UDP, VM, both
 pytestmark = [mark.cluster, mark.alone]
 NUMBERS = {"game": 1, "bank": 2}
 IP_PKTINFO = 8
+TCP_REPAIR = 19
 # Requests in flight. Socket buffers and the node's queues hold that many, so none is lost to overload.
 WINDOW = 16
 
@@ -103,6 +104,32 @@ def test_many_clients_of_one_tenant_leave_room_for_another(site, frontend, count
     exchange_datagrams(site, "game", frontend("game"), count)
     assert all(say(client).startswith("bank") for client in held)
     assert all(ask(site.internet, *door).startswith("bank") for door in doors)
+    assert capacity_alarms(site) == []
+
+
+@mark.long
+def test_many_open_connections_of_one_tenant_leave_room_for_another(site):
+    kept = []
+    with socket_at(site.servers["game"].place, socket.AF_INET, TCP) as listener:
+        listener.bind(("", 8081))
+        listener.listen()
+        for number in range(200_000):
+            client = socket_at(site.internet, socket.AF_INET, TCP)
+            client.settimeout(10 * SLOWNESS)
+            client.bind((socket.inet_ntoa(struct.pack("!I", 0xAC100001 + number)), 0))
+            client.connect((vip("game"), 8081))
+            ends = client, listener.accept()[0]
+            if number % 100 == 0:
+                kept.append(ends)
+                continue
+            # In repair mode a socket closes without a packet, so the connection stays open for the network.
+            for end in ends:
+                end.setsockopt(socket.IPPROTO_TCP, TCP_REPAIR, 1)
+                end.close()
+    for client, server in kept:
+        server.send(b"!")
+        assert client.recv(1) == b"!"
+    assert ask(site.internet, vip("bank"), 8080).startswith("bank")
     assert capacity_alarms(site) == []
 
 

@@ -14,6 +14,8 @@ class Mishap:
     needs_calm = False
     # Whether traffic may have to move to other hosts at its beginning and end.
     moves_traffic = False
+    # Whether so much time passes that open connections expire.
+    outlasts_connections = False
 
     # Hosts whose node doesn't run; whose node runs, but stores nothing; that refuse changes.
     down = hanging = full = frozenset()
@@ -92,7 +94,7 @@ class PowerCut(Crash):
 class LongRest(Crash):
     """All hosts are switched off for months or years."""
 
-    needs_calm = True
+    needs_calm = outlasts_connections = True
 
     def __init__(self, random, layout):
         self.hosts = random.sample(layout.hosts, len(layout.hosts))

@@ -26,6 +26,8 @@ def in_background(function, *arguments):
 class Clients:
     def __init__(self, lab, layout, interval, timeout):
         self.attempts = defaultdict(list)
+        self.held = {}
+        self.talks = layout.talks
         self.processes = {}
         program = os.path.join(os.path.dirname(os.path.abspath(__file__)), "talker.py")
         for place in dict.fromkeys(talk.place for talk in layout.talks):
@@ -37,8 +39,26 @@ class Clients:
 
     def read(self, process, talks):
         for line in process.stdout:
-            number, began, is_good = line.split()
-            self.attempts[talks[int(number)]].append(Attempt(float(began), is_good == "1"))
+            number, began, *rest = line.split()
+            if began == "held":
+                self.held[talks[int(number)]] = rest
+            else:
+                self.attempts[talks[int(number)]].append(Attempt(float(began), rest == ["1"]))
+
+    def hold(self):
+        """Has each client open new long connections."""
+        for place in self.processes:
+            self.tell(place, "hold")
+        self.check_held()
+
+    def check_held(self):
+        self.held.clear()
+        for place in self.processes:
+            self.tell(place, "probe")
+        wait_for(lambda: len(self.held) == len(self.talks), 70)
+        faults = [f"{talk}: {' '.join(faults)}" for talk in self.talks if (faults := self.held.get(talk, ["no result"]))]
+        if faults:
+            raise Broken("long connections broke:\n    " + "\n    ".join(faults))
 
     def works_since(self, talk, moment):
         """Whether the latest attempts began after a moment, and succeeded."""

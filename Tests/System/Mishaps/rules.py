@@ -1,6 +1,6 @@
 """The rules, judged after a run from what the observers saw. Each yields a sentence for every way in which it was broken.
 
-The rule that a node comes back by itself is judged after each episode: see `Run.wait_until_green`.
+That a node comes back by itself, and that long connections survive, is judged after each episode: see `Run.play`.
 """
 
 from world import World
@@ -8,8 +8,6 @@ from world import World
 # Seconds in which traffic has to move to another host, and in which `status` has to show a problem.
 MOVING = 6
 NOTICING = 10
-# So many failures among so many attempts in a row are an outage. Fewer can be a busy computer.
-FAILURES, AMONG = 3, 10
 
 
 class Judge:
@@ -62,10 +60,8 @@ class Judge:
         for talk in self.run.layout.talks:
             attempts = [a for a in sorted(self.run.clients.attempts[talk]) if self.must_succeed(talk, a.began)]
             self.judged_attempts += len(attempts)
-            failed = [n for n, attempt in enumerate(attempts) if not attempt.is_good]
-            dense = [first for first, last in zip(failed, failed[FAILURES - 1 :]) if last - first < AMONG]
-            if dense:
-                span = f"{self.run.clock(attempts[dense[0]].began)} to {self.run.clock(attempts[failed[-1]].began)}"
+            if failed := [attempt.began for attempt in attempts if not attempt.is_good]:
+                span = f"{self.run.clock(failed[0])} to {self.run.clock(failed[-1])}"
                 yield f"packets stopped: {len(failed)} connections from {talk} failed, {span}"
 
     def changes_go_on(self):

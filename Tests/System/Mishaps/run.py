@@ -62,6 +62,9 @@ class Run:
         self.writer = Writer(self.lab, self.layout, 0.4 * self.slowness)
         self.reader = Reader(self.lab, self.layout, 1 * self.slowness)
         self.wait_until_green("at the start")
+        self.clients.hold()
+        # A crash may lose the connections of its last second.
+        time.sleep(2 * self.slowness)
         self.began = time.monotonic()
 
     def add_default_routes(self):
@@ -105,6 +108,10 @@ class Run:
             now = moment
             step(mishap)
         self.wait_until_green("after the mishaps ended")
+        if any(mishap.outlasts_connections for _, _, mishap in episode):
+            self.clients.hold()
+            time.sleep(2 * self.slowness)
+        self.clients.check_held()
         self.note("all works and is green")
 
     def begin(self, mishap):

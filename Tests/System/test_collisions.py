@@ -1,0 +1,155 @@
+"""Idle connections survive while their client reuses their source ports, whatever happens to the cluster meanwhile."""
+
+import contextlib
+import socket
+import subprocess
+import threading
+import time
+from types import SimpleNamespace
+
+import pytest
+from cluster import SLOWNESS
+from harness.waiting import wait_until
+from lan import answers, host_address, say, sh, socket_at
+from pytest import mark
+from shop import TCP, VIP, VM, both, tenant
+
+pytestmark = [mark.cluster, mark.long, mark.alone]
+SECOND_VIP = "10.9.0.2"
+TCP_REPAIR = 19
+
+
+@pytest.fixture
+def site(lan):
+    """The client is on n1, and the only server on n2. The far client reaches it through a port that all hosts publish."""
+    lan.build(3)
+    client, server = VM(lan, "client", "n1", 1, 11, security="shut"), VM(lan, "server", "n2", 2, 11, security="web")
+    shop = tenant([client, server])
+    shop["routers"]["gw"]["vips"] += both(address=SECOND_VIP, port=8080, pool="www")
+    shop["routers"]["gw"]["vips"].append({"address": VIP[4], "port": 9000, "pool": "www"})
+    shop["securityGroups"]["web"]["in"].append({"protocol": "tcp", "port": 9000})
+    lan.apply({"tenants": {"shop": shop}})
+    vips = client.place, (VIP[4], 8080), (SECOND_VIP, 8080)
+    published = lan.far, (host_address(1), 80), (host_address(3), 80)
+    for place, *frontends in vips, published:
+        for frontend in frontends:
+            answers("server", place, *frontend)
+    return SimpleNamespace(lan=lan, shop=shop, client=client, server=server, vips=vips, published=published)
+
+
+def connect_unbound(place, frontend):
+    """Linux then chooses the source port, and shares it between destinations."""
+    client = socket_at(place, socket.AF_INET, TCP)
+    client.settimeout(10 * SLOWNESS)
+    client.connect(frontend)
+    assert say(client).startswith("server")
+    return client
+
+
+def log_first_vip(site):
+    site.shop["chains"] = {"audit": [{"destination": VIP[4], "action": "log"}]}
+    site.shop["routers"]["gw"]["inbound"] = "audit"
+    site.lan.apply({"tenants": {"shop": site.shop}})
+    yield
+
+
+def capture(site):
+    lan = site.lan
+    command = [lan.binary, "capture", "shop/b1/client", "-w", f"{lan.directory}/client.pcapng", "--socket", lan.socket("n1")]
+    with subprocess.Popen(command, stdin=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True) as process:
+        try:
+            assert "capturing" in process.stderr.readline().lower()
+            yield
+        finally:
+            process.terminate()
+    wait_until(lambda: "capture" not in lan.ask("n1", "trace", "shop/b1/client", "icmp to 10.0.1.1"), "the end of the capture", pause=0.5)
+
+
+def nothing(site):
+    yield
+
+
+def restart_server(site):
+    yield
+    site.lan.restart("n2")
+
+
+def move_server(site):
+    yield
+    site.server.migrate(site.lan, "shop/b2/server", "n3")
+
+
+def restart_client(site):
+    yield
+    site.lan.restart("n1")
+
+
+def move_client(site):
+    yield
+    site.client.migrate(site.lan, "shop/b1/client", "n3")
+
+
+@mark.parametrize(("frontends", "event"), [
+    ("vips", nothing), ("published", nothing), ("vips", log_first_vip), ("vips", capture), ("published", restart_server),
+    ("published", move_server), ("vips", restart_client), ("vips", move_client),
+])
+def test_idle_connections_survive_collisions(site, frontends, event):
+    """An event yields while the idle connections open. Over half of their source ports are then used again."""
+    place, first, second = getattr(site, frontends)
+    sh(place, "sysctl -q net.ipv4.ip_local_port_range='40000 40999' net.ipv4.tcp_tw_reuse=1")
+    with contextlib.contextmanager(event)(site):
+        idle = {client.getsockname()[1]: client for client in (connect_unbound(place, first) for _ in range(100))}
+    reused = set()
+    for _ in range(800):
+        with connect_unbound(place, second) as client:
+            reused.add(client.getsockname()[1])
+    assert len(reused & idle.keys()) > 40
+    assert all(say(client).startswith("server") for client in idle.values())
+
+
+@mark.parametrize("count", [100, 20_000])
+def test_a_migration_keeps_all_connections(site, count):
+    """Prints the longest pause of a busy connection, which includes moving the interface."""
+    kept = []
+    with socket_at(site.server.place, socket.AF_INET, TCP) as listener:
+        listener.bind(("", 9000))
+        listener.listen()
+        for number in range(count):
+            client = socket_at(site.client.place, socket.AF_INET, TCP)
+            client.settimeout(10 * SLOWNESS)
+            client.bind(("", 10_000 + number))
+            client.connect((VIP[4], 9000))
+            ends = client, listener.accept()[0]
+            if number % (count // 100) == 0:
+                kept.append(ends)
+                continue
+            # In repair mode a socket closes without a packet, so the connection stays open for the network.
+            for end in ends:
+                end.setsockopt(socket.IPPROTO_TCP, TCP_REPAIR, 1)
+                end.close()
+    with socket_at(site.client.place, socket.AF_INET, socket.SOCK_DGRAM) as busy:
+        busy.connect((VIP[4], 8080))
+        busy.settimeout(0.005)
+        replies, stopping = [], threading.Event()
+
+        def keep_asking():
+            while not stopping.wait(0.001):
+                with contextlib.suppress(OSError):
+                    say(busy)
+                    replies.append(time.monotonic())
+
+        thread = threading.Thread(target=keep_asking)
+        thread.start()
+        try:
+            wait_until(lambda: len(replies) > 1500, "a stream that has outlived a sweep")
+            first = len(replies) - 1
+            site.client.migrate(site.lan, "shop/b1/client", "n3")
+            moved = len(replies)
+            wait_until(lambda: len(replies) > moved + 500, "replies after the migration")
+        finally:
+            stopping.set()
+            thread.join()
+    print(f"longest pause: {max(b - a for a, b in zip(replies[first:], replies[first + 1:])) * 1000:.0f} ms")
+    for client, server in kept:
+        server.send(b"!")
+        assert client.recv(1) == b"!"
