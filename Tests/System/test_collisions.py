@@ -48,7 +48,7 @@ def connect_unbound(place, frontend):
 
 def log_first_vip(site):
     site.shop["chains"] = {"audit": [{"destination": VIP[4], "action": "log"}]}
-    site.shop["routers"]["gw"]["inbound"] = "audit"
+    site.shop["bridges"]["b1"]["inbound"] = "audit"
     site.lan.apply({"tenants": {"shop": site.shop}})
     yield
 
