@@ -22,10 +22,13 @@ import Topology
         options.trailingEntries = 5
         let cluster = try await TestCluster.of(count, options: options)
         let leader = try await cluster.leader()
-        try await withThrowingDiscardingTaskGroup { group in
-            for _ in 0..<StoreLimits.checkpointEntries {
-                group.addTask { _ = try await leader.submit([bridge("b")]) }
+        // Changes time out while other tests occupy all threads, so count the applied ones.
+        try await cluster.wait("enough entries for a checkpoint") {
+            let missing = Int(StoreLimits.checkpointEntries) + 1 - Int(leader.state.applied.index)
+            try await withThrowingDiscardingTaskGroup { group in
+                for _ in 0..<max(0, missing) { group.addTask { _ = try await leader.submit([bridge("b")]) } }
             }
+            return missing <= 0
         }
         try await cluster.wait("a short log") { try await cluster[count].status().first > 1 }
         return cluster
