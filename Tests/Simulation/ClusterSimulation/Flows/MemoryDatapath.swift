@@ -7,14 +7,13 @@ final class MemoryDatapath: DatapathThread {
     private struct Entry {
         var flow: Flow
         var statistics = FlowStatistics()
+        /// The words of mask and key, ports first: the search for a flow dominates a run.
+        let words: [(index: Int, mask: UInt64, key: UInt64)]
 
-        /// Compares in place, ports first: this search dominates a run.
-        @inline(__always) static func matches(_ entry: UnsafePointer<Entry>, _ key: FlowKey) -> Bool {
-            for word in (0..<FlowKey.wordCount).reversed()
-            where key.words[word] & entry.pointee.flow.mask.bits.words[word] != entry.pointee.flow.key.words[word] {
-                return false
-            }
-            return true
+        init(_ flow: Flow, _ statistics: FlowStatistics = FlowStatistics()) {
+            (self.flow, self.statistics) = (flow, statistics)
+            words = (0..<FlowKey.wordCount).reversed().map { ($0, flow.mask.bits.words[$0], flow.key.words[$0]) }
+                .filter { $0.1 != 0 || $0.2 != 0 }
         }
     }
     /// In the order in which they came, so that a life is the same each time it is lived.
@@ -35,9 +34,9 @@ final class MemoryDatapath: DatapathThread {
     func install(_ flow: borrowing Flow) {
         let id = flow.id
         if let at = entries.firstIndex(where: { $0.flow.id == id }) {
-            entries[at].flow = copy flow
+            entries[at] = Entry(copy flow, entries[at].statistics)
         } else {
-            entries.append(Entry(flow: copy flow))
+            entries.append(Entry(copy flow))
         }
     }
 
@@ -76,9 +75,8 @@ final class MemoryDatapath: DatapathThread {
 
     private func process(_ frame: [UInt8], _ key: FlowKey, _ layout: PacketLayout) {
         var frame = frame
-        let found = entries.withUnsafeBufferPointer { all in
-            all.baseAddress.flatMap { first in all.indices.first { Entry.matches(first + $0, key) } }
-        }
+        let words = (0..<FlowKey.wordCount).map { key.words[$0] }
+        let found = entries.indices.first { entries[$0].words.allSatisfy { words[$0.index] & $0.mask == $0.key } }
         if let at = found {
             entries[at].statistics.packets += 1
             entries[at].statistics.bytes += UInt64(frame.count)

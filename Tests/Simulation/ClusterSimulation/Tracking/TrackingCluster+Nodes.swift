@@ -68,7 +68,7 @@ extension TrackingCluster {
             }
         }
         let inherited = host.datapath.inherited
-        publish(host, changed: [])
+        publish(Fabric(host.topology, localHost: host.name), on: host, changed: [])
         node.thread.post(.inherit(inherited))
         node.thread.wake(host.datapath)
         node.collector.settle()
@@ -89,7 +89,9 @@ extension TrackingCluster {
         else { return }
         host.topology = Self.derive(topology, on: host.name)
         let difference = TopologyDifference(from: before.topology, to: host.topology)
-        publish(host, changed: difference.tags(from: before.topology, to: host.topology))
+        publish(
+            Fabric(host.topology, after: before, difference), on: host,
+            changed: difference.tags(from: before.topology, to: host.topology))
         let endings = before.endings(by: difference, to: host.topology, node.table)
         if !difference.pools.isEmpty { node.collector.requestReview() }
         node.collector.end(bug == .endingsIgnored ? [] : endings, in: before, now: now)
@@ -98,9 +100,8 @@ extension TrackingCluster {
         node.collector.settle()
     }
 
-    private func publish(_ host: FlowHost, changed: Set<Tag>) {
+    private func publish(_ fabric: Fabric, on host: FlowHost, changed: Set<Tag>) {
         guard let node = host.node else { return }
-        let fabric = Fabric(host.topology, localHost: host.name)
         var scope = TrackingPlan(fabric, bound: fabric.localPorts.map(fabric.path)).scope
         if bug == .entryHostsConfused {
             scope.entryHosts = scope.entryHosts.mapValues { .init(name: $0.name, number: scope.ownEntryNumber) }
@@ -140,12 +141,16 @@ extension TrackingCluster {
         }
     }
 
+    private func entry(_ tuple: ConnectionTuple, at client: PortPath) -> DatapathConnection? {
+        guard let host = host(of: client), let zone = timers[host.number]?.scope.zones[.port(client)] else {
+            return nil
+        }
+        return host.datapath.tracker.find(tuple, in: zone, now: now)
+    }
+
     /// Whether an entry at a client's port owns a connection.
     func hasEntry(_ tuple: ConnectionTuple, at client: PortPath) -> Bool {
-        guard let host = host(of: client), let zone = timers[host.number]?.scope.zones[.port(client)] else {
-            return false
-        }
-        return host.datapath.tracker.find(tuple, in: zone, now: now)?.label.isReservation == false
+        entry(tuple, at: client)?.label.isReservation == false
     }
 
     /// Whether a host has written a live record of another connection with one of these tuples. That connection has ended, which
@@ -159,22 +164,58 @@ extension TrackingCluster {
         }
     }
 
+    /// Whether a host has rows of a connection that no other host has yet, while those may have an earlier version.
+    ///
+    /// - Parameter seen: its requests as the server gets them.
+    func hasSoleVersion(_ host: FlowHost, of seen: ConnectionTuple) -> Bool {
+        func newestStamp(on host: FlowHost) -> RowStamp {
+            guard let table = host.node?.table else { return .none }
+            let stamps =
+                table.translations(limit: .max) { $0.reply == seen.reversed }.map(\.stamp)
+                + table.connections(limit: .max) { $0.tuple == seen }.map(\.stamp)
+            return stamps.max() ?? .none
+        }
+        let own = newestStamp(on: host)
+        return hosts.allSatisfy { $0 === host || newestStamp(on: $0) < own }
+    }
+
+    /// Whether the record of a client's entry has another phase than the entry, on any host.
+    func hasLaggingRecord(of tuple: ConnectionTuple, at client: PortPath) -> Bool {
+        guard let entry = entry(tuple, at: client) else { return false }
+        return hosts.compactMap(\.node?.table).contains { table in
+            !table.records { key, record in key.tuple == tuple && record.phase != entry.phase }.isEmpty
+        }
+    }
+
     /// Whether a table outside these hosts describes a connection.
     ///
     /// - Parameters:
-    ///   - seen: its requests as the server gets them.
+    ///   - arrival: its server, and its requests there.
     ///   - isEstablished: whether rows count only if they know of the handshake, or of a UDP reply.
     func hasCopy(
-        of tuple: ConnectionTuple, _ seen: ConnectionTuple, isEntry: Bool, tenant: String, outside lost: [FlowHost],
+        of tuple: ConnectionTuple, _ arrival: Arrival, isEntry: Bool, outside lost: [FlowHost],
         isEstablished: Bool = false
     ) -> Bool {
+        let (seen, tenant) = (arrival.tuple, arrival.port.device.tenant)
+        let server = topology.ports[arrival.port]?.tunnelKey
         let devices = Set(
             topology.bridges.keys.filter { $0.tenant == tenant }.map(Tag.bridge)
                 + topology.routers.keys.filter { $0.tenant == tenant }.map(Tag.router))
+        // A later version that is still on its way replaces the copy.
+        let versions = hosts.compactMap(\.node?.table).flatMap { table in
+            table.records { key, record in key.tuple == tuple && record.charged.tenant == .tenant(tenant) }
+        }
+        let newest = Dictionary(grouping: versions, by: \.key).values.compactMap { $0.max { $0.stamp < $1.stamp } }
+        if isEntry,
+            !newest.contains(where: {
+                $0.value.isOwnedByEntry && $0.value.delivered == seen && $0.value.label.peer == server
+            })
+        {
+            return false
+        }
         return hosts.filter { host in !lost.contains { $0 === host } }.compactMap(\.node?.table).contains { table in
             let records = table.records { key, record in
-                key.tuple == tuple && record.delivered == seen && record.isOwnedByEntry
-                    && record.charged.tenant == .tenant(tenant) && !record.phase.hasEnded
+                key.tuple == tuple && record.delivered == seen && record.isOwnedByEntry && record.label.peer == server
             }
             let rows = table.translations(limit: 1) {
                 devices.contains($0.zone) && $0.reply == seen.reversed && !$0.life.isFinished && $0.stamp != .none

@@ -18,7 +18,7 @@ final class TrackingCluster {
 
     enum Event {
         case tunnel(to: FlowHost, TunnelHeader, frame: [UInt8])
-        case datagram(from: FlowHost, to: FlowHost, life: Int, [UInt8])
+        case datagram(from: FlowHost, to: FlowHost, lives: (Int, Int), [UInt8])
         case adopt(FlowHost, life: Int)
         case compare(FlowHost, with: FlowHost, isFull: Bool)
         case neighbor(FlowHost, IPAddress, port: PortPath)
@@ -113,7 +113,8 @@ final class TrackingCluster {
 
     /// Waits until something arrives, or until no packet is on its way or held.
     func awaitArrival() {
-        let end = now + 2200 * FlowWorld.millisecond
+        // A packet may wait three seconds for a neighbor.
+        let end = now + 3600 * FlowWorld.millisecond
         while now < end,
             packetsInTunnels > 0 || arrivals.isEmpty && hosts.contains(where: { $0.node?.thread.holdsPackets == true })
         {
@@ -188,8 +189,9 @@ final class TrackingCluster {
         case .tunnel(let host, let header, let frame):
             packetsInTunnels -= 1
             host.datapath.process(frame, port: MemoryDatapath.tunnelPort, tunnel: header)
-        case .datagram(let sender, let host, let life, let bytes):
-            guard host.life == life else { return }
+        case .datagram(let sender, let host, let lives, let bytes):
+            // The transport refuses datagrams from or for an earlier run.
+            guard (sender.life, host.life) == lives else { return }
             host.node?.replication.receive(bytes, from: sender.id, now: now)
             timers[host.number]?.replication = now
         case .adopt(let host, let life): if host.life == life { adopt(host) }
@@ -221,7 +223,8 @@ final class TrackingCluster {
                 for (peer, bytes) in node.notes.datagrams.withLock({ exchange(&$0, with: []) }) {
                     let other = hosts[Int(peer.value) - 1]
                     if cutOff === host || cutOff === other || loses(loss.gossip) { continue }
-                    events.add(.datagram(from: host, to: other, life: other.life, bytes), at: now + delay())
+                    events.add(
+                        .datagram(from: host, to: other, lives: (host.life, other.life), bytes), at: now + delay())
                 }
                 for peer in node.notes.toCompare.withLock({ exchange(&$0, with: []) }) {
                     let pause = UInt64.random(in: 2...80, using: &random) * FlowWorld.millisecond

@@ -159,8 +159,10 @@ extension TrackingWorld {
             $0.device.tenant == machine.device.tenant && address(of: $0, .ipv4) == address(of: machine, .ipv4)
         }
         let ended = connections.filter { one in twins.contains { $0 == one.client || $0 == one.seen?.port } }
+        for one in ended where one.client != machine && one.seen?.port != machine {
+            abandon(one, "ended with a workload that has the same address")
+        }
         connections.removeAll { one in ended.contains { $0.tuple == one.tuple } }
-        abandoned.formUnion(ended.filter { $0.client != machine && $0.seen?.port != machine }.map(\.tuple))
         finished += ended.filter { !$0.isTCP }
     }
 }

@@ -16,19 +16,30 @@ extension TrackingWorld {
         where isMeant: (Connection) -> Bool = { _ in true }
     ) {
         var excused: [Connection] = []
+        for one in connections + finished.suffix(50) where !keepsEntries && isMeant(one) {
+            guard let seen = one.seen?.tuple, cluster.host(of: one.client) === host,
+                one.phase == .closing, cluster.hasLaggingRecord(of: one.tuple, at: one.client)
+            else { continue }
+            unended.insert(seen)
+        }
         for (index, one) in connections.enumerated() where isMeant(one) {
-            guard let seen = one.seen?.tuple else { continue }
+            guard let arrival = one.seen, case let seen = arrival.tuple else { continue }
+            if !keepsEntries, !one.phase.isAnswered, cluster.host(of: arrival.port) === host {
+                connections[index].hasLostClaim = true
+            }
             if !keepsEntries, cluster.hasRecord(by: host, contradicting: one.tuple, seen) {
                 connections[index].excuse = "sole copy of its predecessor's end lost"
+            }
+            if !lost.isEmpty, cluster.hasSoleVersion(host, of: seen) {
+                connections[index].excuse = "only its predecessor had a copy"
             }
             let isOwnedByEntry = cluster.hasEntry(one.tuple, at: one.client)
             // A flush leaves the rows, and a node's crash the kernel's entries.
             if isOwnedByEntry ? keepsEntries || cluster.host(of: one.client) !== host : lost.isEmpty { continue }
-            let tenant = one.client.device.tenant
-            if cluster.hasCopy(of: one.tuple, seen, isEntry: isOwnedByEntry, tenant: tenant, outside: lost) {
+            if cluster.hasCopy(of: one.tuple, arrival, isEntry: isOwnedByEntry, outside: lost) {
                 if one.phase.isAnswered, !isOwnedByEntry,
                     !cluster.hasCopy(
-                        of: one.tuple, seen, isEntry: false, tenant: tenant, outside: lost, isEstablished: true)
+                        of: one.tuple, arrival, isEntry: false, outside: lost, isEstablished: true)
                 {
                     connections[index].hasLostPhase = true
                 }
@@ -57,9 +68,16 @@ extension TrackingWorld {
         }
     }
 
+    func excuse(for one: Connection) -> String? {
+        guard one.hasLostClaim, let seen = one.seen?.tuple,
+            cluster.hosts.contains(where: { cluster.hasRecord(by: $0, contradicting: one.tuple, seen) })
+        else { return one.excuse }
+        return "sole copy of its claim lost"
+    }
+
     /// Reports a packet that didn't arrive as it should.
     func fail(_ one: Connection, _ text: @autoclosure () -> String) {
-        if let reason = one.excuse { return abandon(one, reason) }
+        if let reason = excuse(for: one) { return abandon(one, reason) }
         require(false, text())
     }
 

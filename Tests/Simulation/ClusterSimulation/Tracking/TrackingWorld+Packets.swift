@@ -6,7 +6,7 @@ import Wire
 /// Packets of connections, and of intruders.
 extension TrackingWorld {
     /// A sender repeats a packet so often, as TCP would within a few seconds.
-    private static let attempts = 24
+    static let attempts = 24
 
     /// - Parameter to: the receiver's MAC is used if it is a neighbor with the destination address.
     func frame(_ tuple: ConnectionTuple, _ flags: UInt8, from: PortPath, to: PortPath, bytes: Int = 0) -> [UInt8] {
@@ -48,9 +48,11 @@ extension TrackingWorld {
     }
 
     /// Sends a connection's packet until it arrives somewhere, for as long as its loss has a cause.
-    func deliver(_ frames: [[UInt8]], of connection: inout Connection, from: PortPath) -> [TrackingCluster.Arrival] {
+    func deliver(_ frames: [[UInt8]], of connection: inout Connection, from: PortPath, attempts: Int = attempts)
+        -> [TrackingCluster.Arrival]
+    {
         cluster.wait(milliseconds: cluster.packetGap)
-        for _ in 0..<Self.attempts {
+        for _ in 0..<attempts {
             noteFlushWindow(&connection)
             let (lost, wasSteady) = (cluster.lost, cluster.isSteady && cluster.now >= unsteadyUntil)
             var arrivals = send(frames, from: from)

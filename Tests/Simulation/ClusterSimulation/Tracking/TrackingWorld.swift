@@ -50,6 +50,8 @@ package final class TrackingWorld {
         var lastPacket: UInt64 = 0
         /// Whether only a crashed host knew that it is established, and no packet has shown that since.
         var hasLostPhase = false
+        /// Whether its server's zone was lost before any reply, and with it the knowledge that it has its tuple there.
+        var hasLostClaim = false
         /// Why it may break although its own state has a copy.
         var excuse: String?
 
@@ -72,6 +74,8 @@ package final class TrackingWorld {
     var unnoticedFlush: (host: FlowHost, until: UInt64, noticed: UInt64?)?
     /// Excused connections. Their clients still use their tuples.
     var abandoned: Set<ConnectionTuple> = []
+    /// The tuples at their servers of connections whose FIN or reset only a crashed or flushed host has seen.
+    var unended: Set<ConnectionTuple> = []
     var capturedPort: PortPath?
     private var toldState: [String] = []
     /// The source port of a connection whose state is printed whenever it changes.
@@ -214,12 +218,15 @@ package final class TrackingWorld {
 
     func open(_ planned: Connection, packets: Int) {
         var new = planned
-        (new.seen, new.excuse, new.hasLostPhase) = (nil, nil, false)
+        (new.seen, new.excuse, new.hasLostPhase, new.hasLostClaim) = (nil, nil, false, false)
         guard new.service == openPort || !isGuarded(new.servers[0]) else {
             return expectNothing(new.tuple, Self.syn, from: new.client, to: new.servers[0])
         }
         let frames = [frame(new.tuple, Self.syn, from: new.client, to: new.servers[0])]
         let arrivals = deliver(frames, of: &new, from: new.client)
+        for rival in connections where arrivals.contains(where: { $0 == rival.seen ?? (new.client, new.tuple) }) {
+            if let reason = excuse(for: rival) { abandon(rival, reason) }
+        }
         guard arrivals.count == 1, let seen = arrivals.first, new.servers.contains(seen.port),
             seen.tuple.source == new.publicAddress ?? new.tuple.source,
             seen.tuple.destination
@@ -230,6 +237,7 @@ package final class TrackingWorld {
         if seen.tuple.sourcePort != new.tuple.sourcePort, new.publicAddress == nil {
             counts["changed ports", default: 0] += 1
         }
+        if unended.remove(seen.tuple) != nil { new.excuse = "sole copy of its predecessor's end lost" }
         let first = Bool.random(using: &random)
         var script = [(Self.synAck, true), (Self.ack, false)]
         // A one-way stream.
@@ -255,7 +263,14 @@ package final class TrackingWorld {
         let isLarge = mayFragment && !one.isTCP && sent.family == .ipv4 && pick(0..<25) == 0
         let whole = frame(sent, flags, from: sender, to: receiver, bytes: isLarge ? 1200 : 0)
         let hadStandIn = cluster.losesDatapath.values.contains(true)
-        let arrivals = deliver(isLarge ? Frame.fragments(whole, size: 1000) : [whole], of: &one, from: sender)
+        // TCP repeats neither a reset nor the last ACK.
+        let isLast = one.isTCP && one.script.isEmpty
+        let (lost, wasSteady) = (cluster.lost, cluster.isSteady && cluster.now >= unsteadyUntil)
+        let frames = isLarge ? Frame.fragments(whole, size: 1000) : [whole]
+        let arrivals = deliver(frames, of: &one, from: sender, attempts: isLast ? 1 : Self.attempts)
+        if isLast, arrivals.isEmpty, !wasSteady || cluster.lost > lost {
+            return finished.append(connections.remove(at: index))
+        }
         guard arrivals.elementsEqual([(port: receiver, tuple: wanted)], by: ==) else {
             return fail(
                 one, "\(sent) with flags \(flags) from \(sender) became \(arrivals), not \(wanted) at \(receiver)")
@@ -271,6 +286,7 @@ package final class TrackingWorld {
             counts["captured replies", default: 0] += 1
         }
         one.lastPacket = cluster.now
+        if isReply { one.hasLostClaim = false }
         if !one.isTCP {
             if isReply { one.phase = .answered }
         } else if flags != Self.ack || one.phase == .synReceived {
