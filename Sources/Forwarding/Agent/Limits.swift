@@ -80,10 +80,8 @@ package enum AgentLimits {
     package static let heldPerThread = 1024
     /// The same for one port.
     package static let heldPerPort = 256
-    /// Maximum time that such a packet waits.
-    package static let heldNanoseconds: UInt64 = 60_000_000
-    /// The same if it would be dropped silently. A busy host may take that long to answer.
-    package static let heldDroppedNanoseconds: UInt64 = 500_000_000
+    /// Maximum time that such a packet waits for a host that doesn't reply. A busy one may take that long.
+    package static let heldNanoseconds: UInt64 = 500_000_000
     /// Number of times that a packet may wait within that time: each translation and each filter on its path may need other state.
     package static let heldTimes = 8
     /// Queries for missing state, a second and packet thread.

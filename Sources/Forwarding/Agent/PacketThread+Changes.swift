@@ -41,7 +41,8 @@ extension PacketThread {
             case .unknown(let tags): decide(stateQueryQueue.take(unknown: tags, now: now), isOver: true, thread)
             case .arrival(let key): if installsStanding { installArrival(key, thread) }
             case .confirm(let expiring): confirm(expiring, thread)
-            case .inherit(let inherited): backlog.inherited = (inherited[...], InheritedUse(inherited))
+            case .inherit(let inherited):
+                (backlog.inherited, inheritedAt) = ((inherited[...], InheritedUse(inherited)), now)
             case .refuseNewConnections: refusesNewConnections = true
             case .report, .reportUse: backlog.requests.append(message)
             case .count, .rules, .measures:
@@ -273,7 +274,8 @@ extension PacketThread {
                     continue
                 }
                 // The flow's connection existed. Learn it again, unless it has expired while no node ran.
-                if simulator.verdict.beginsConnection {
+                let isKnown = !simulator.verdict.beginsConnection
+                if !isKnown {
                     guard use.keepsAlive(simulator.verdict, of: old, state, now: now), !contradictsReservation(old.key)
                     else {
                         thread.remove(id)
@@ -282,11 +284,14 @@ extension PacketThread {
                     learnFromVerdict(thread, isPacket: false)
                     resimulate(old.key)
                 }
-                if simulator.verdict.isCacheable, simulator.verdict.wait == nil {
+                // The next packet of a flow that lacks state queries the other hosts.
+                if simulator.verdict.isCacheable, simulator.verdict.wait == nil, !missesState {
                     let decision = decision(for: old.key)
                     if decision.flow.id == id {
                         install(decision, thread)
                         startCounting(id, at: old.statistics)
+                        // A FIN in its counters doesn't belong to a connection that has begun since.
+                        if isKnown { stateful[id]?.made = inheritedAt }
                         continue
                     }
                 }

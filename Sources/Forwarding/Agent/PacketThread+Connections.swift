@@ -17,6 +17,10 @@ struct StatefulFlow {
     /// The affinity that the connections which it opens keep alive.
     var affinity: BalanceChoice?
 
+    func hasNews(_ statistics: FlowStatistics) -> Bool {
+        statistics.usedNanoseconds > reportedUse || statistics.tcpFlags & ~flags != 0
+    }
+
     /// Whether the flow's counters may belong to the past: a newer connection has begun on the same ports, or packets still come after a
     /// reset. Both ends may have ignored the reset.
     func isOutdated(_ state: StateTable) -> Bool {
@@ -36,15 +40,10 @@ struct StatefulFlow {
 
     /// Whether outdated counters still show that this side takes part in the present TCP connection. That completes the handshake
     /// of a row that was replaced. Not with a FIN or a reset: it may be the present connection's, which would stay open for hours.
-    /// The server's FIN is no obstacle: only the client's ACK opens a row, and the client's own FIN closes it.
     func showsAcknowledgement(_ statistics: FlowStatistics, _ state: StateTable) -> Bool {
-        let isOfServer = uses.allSatisfy { $0.isReturn } && translations.allSatisfy { $0.isReturn }
-        guard statistics.tcpFlags & (TCPFlags.ack | TCPFlags.rst | (isOfServer ? 0 : TCPFlags.fin)) == TCPFlags.ack
-        else { return false }
-        // The SYN-ACK may pass just before the row arrives from the client's host.
-        let used = statistics.usedNanoseconds + (isOfServer ? 20_000_000 : 0)
+        guard statistics.tcpFlags & (TCPFlags.ack | TCPFlags.rst | TCPFlags.fin) == TCPFlags.ack else { return false }
         let lives = uses.compactMap { state.life(of: $0) } + translations.compactMap { state.life(of: $0) }
-        return lives.allSatisfy { $0.created <= used && $0.phase != .closed }
+        return lives.allSatisfy { $0.created <= statistics.usedNanoseconds && $0.phase != .closed }
     }
 }
 
@@ -73,8 +72,7 @@ extension PacketThread {
         guard let flow = stateful[id], flow.flags != 0 || now > flow.made + 1_000_000, flow.isSuperseded(state) else {
             return false
         }
-        refresh([id], thread)
-        if flows.find(id) != nil { remove(id, thread) }
+        remove(id, thread)
         return true
     }
 
@@ -111,43 +109,60 @@ extension PacketThread {
 
     /// Reports to connections what their flows carried since the last call.
     func keepConnections(of ids: [FlowID], _ thread: any DatapathThread) {
-        let (syn, ack, blocked) = (
-            UInt16(ConnectionFlags.syn), UInt16(ConnectionFlags.ack), UInt16(ConnectionFlags.blocked)
-        )
         var newEntries = NewLogEntries()
         for id in ids {
-            guard let flow = stateful[id], let slot = flows.find(id) else { continue }
-            let statistics = flows[slot].statistics
-            var flags = statistics.tcpFlags & ~flow.flags
-            guard statistics.usedNanoseconds > flow.reportedUse || flags != 0 else { continue }
+            guard let flow = stateful[id], let slot = flows.find(id), flow.hasNews(flows[slot].statistics) else {
+                continue
+            }
             if flow.isOutdated(state) {
                 // The next packet shows the state of the connection.
                 remove(id, thread)
-                guard flow.showsAcknowledgement(statistics, state) else { continue }
-                flags = ack
+                continue
             }
+            let statistics = flows[slot].statistics
             stateful[id]?.reportedUse = statistics.usedNanoseconds
             stateful[id]?.flags = statistics.tcpFlags
-            // Report the time of the last packet, not the present: it may have come while no node ran.
-            let used = min(now, statistics.usedNanoseconds)
-            // Without the ACK that was reported earlier, a server's SYN-ACK would begin a connection in the opposite direction.
-            let ofAnswers = flags & syn == 0 ? flags : flags | statistics.tcpFlags & ack
-            if let choice = flow.affinity { _ = state.keepAffinity(choice, now: used, newEntries: &newEntries) }
-            for use in flow.uses {
-                let learned = Learned.connection(
-                    use.tuple, zone: use.zone, flags: use.isBlocked ? blocked : use.isReturn ? ofAnswers : flags)
-                // An expired connection begins again only with a packet that is decided, not with the counters of a flow.
-                let known = use.isBlocked ? use.tuple.reversed : use.tuple
-                guard state.connection(known, zone: use.zone, flags: 0) != nil else { continue }
-                _ = state.learn(learned, now: used, newEntries: &newEntries)
-            }
-            for use in flow.translations {
-                let learned = Learned.translation(use, flags: use.isReturn ? ofAnswers : flags)
-                // Its ports may belong to another connection by now, with another translation.
-                guard state.translation(use.original, zone: use.zone)?.reply == use.reply else { continue }
-                _ = state.learn(learned, now: used, newEntries: &newEntries)
-            }
+            reportUse(of: flow, statistics, flags: statistics.tcpFlags & ~flow.flags, &newEntries)
         }
         if !newEntries.isEmpty { epoch.replication?.replicate(newEntries, first: [], now: now) }
+    }
+
+    /// Reports the last packets of a flow that has been removed. One of them may have completed a handshake.
+    func releaseConnections(of id: FlowID) {
+        guard let flow = stateful.removeValue(forKey: id), let slot = flows.find(id) else { return }
+        let statistics = flows[slot].statistics
+        guard flow.hasNews(statistics) else { return }
+        var newEntries = NewLogEntries()
+        if !flow.isOutdated(state) {
+            reportUse(of: flow, statistics, flags: statistics.tcpFlags & ~flow.flags, &newEntries)
+        } else if flow.showsAcknowledgement(statistics, state) {
+            reportUse(of: flow, statistics, flags: TCPFlags.ack, &newEntries)
+        }
+        if !newEntries.isEmpty { epoch.replication?.replicate(newEntries, first: [], now: now) }
+    }
+
+    private func reportUse(
+        of flow: StatefulFlow, _ statistics: FlowStatistics, flags: UInt16, _ newEntries: inout NewLogEntries
+    ) {
+        // Report the time of the last packet, not the present: it may have come while no node ran.
+        let used = min(now, statistics.usedNanoseconds)
+        // Without the ACK that was reported earlier, a server's SYN-ACK would begin a connection in the opposite direction.
+        let ofAnswers = flags & TCPFlags.syn == 0 ? flags : flags | statistics.tcpFlags & TCPFlags.ack
+        if let choice = flow.affinity { _ = state.keepAffinity(choice, now: used, newEntries: &newEntries) }
+        for use in flow.uses {
+            let learned = Learned.connection(
+                use.tuple, zone: use.zone,
+                flags: use.isBlocked ? UInt16(ConnectionFlags.blocked) : use.isReturn ? ofAnswers : flags)
+            // An expired connection begins again only with a packet that is decided, not with the counters of a flow.
+            let known = use.isBlocked ? use.tuple.reversed : use.tuple
+            guard state.connection(known, zone: use.zone, flags: 0) != nil else { continue }
+            _ = state.learn(learned, now: used, newEntries: &newEntries)
+        }
+        for use in flow.translations {
+            let learned = Learned.translation(use, flags: use.isReturn ? ofAnswers : flags)
+            // Its ports may belong to another connection by now, with another translation.
+            guard state.translation(use.original, zone: use.zone)?.reply == use.reply else { continue }
+            _ = state.learn(learned, now: used, newEntries: &newEntries)
+        }
     }
 }

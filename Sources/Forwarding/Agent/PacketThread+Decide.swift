@@ -14,6 +14,8 @@ enum Attempt: Equatable {
     case again(since: UInt64, times: Int)
     /// The packet may not wait for state.
     case last
+
+    var hasQueried: Bool { if case .again(_, let times) = self { times > 0 } else { self == .last } }
 }
 
 /// Packets that enter the virtual network on this host.
@@ -45,12 +47,13 @@ extension PacketThread {
         guard consultTracker(packet, at: port, attempt, thread) else { return true }
         if !simulator.verdict.missed.isEmpty { refuseIfEnded(packet, at: port, thread) }
         let need = consultOwner(packet, at: port, attempt)
+        doubtNewTranslations()
         // Learn nothing from such a packet yet: it may be part of a connection that another host knows.
         if need != .nothing || picksUp(packet.key) || mayRepeatConnection || answersUnknownSYN(packet.key)
             || lacksState && !simulator.verdict.outputs.isEmpty
             || packet.key.trackingMatch != nil && !packet.key.isSYN && !simulator.verdict.missed.isEmpty
         {
-            if holdsForState(packet, at: port, attempt, asksAgain: need.isOfError) { return false }
+            if holdsForState(packet, at: port, attempt, asksAgain: need != .nothing) { return false }
             if need.isRequired, simulator.verdict.wait == nil { simulator.refuse(.notCaughtUp) }
         }
         if comesTooEarly(packet.key) || refusesNewConnections && simulator.verdict.beginsConnection {
@@ -207,6 +210,7 @@ extension PacketThread {
 
     func park(_ packet: OwnedPacket, _ origin: NeighborQueue.Parked.Origin) {
         guard let query = waitedFor else { return }
+        if !neighborQueue.watch(query, now: now) { state.shortages.note(Shortage(.neighborQueries, of: query.port)) }
         let isParked = neighborQueue.park(.init(packet: packet, origin: origin), for: query, now: now)
         if isParked { counters.parked &+= 1 } else { counters.parkingFull &+= 1 }
     }

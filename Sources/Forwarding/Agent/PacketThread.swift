@@ -87,6 +87,8 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
     var neighborQueue = NeighborQueue()
     /// Flows of an earlier run that can't be decided before a neighbor answers. They stay in the datapath meanwhile.
     var undecided: [Tag: [InheritedFlow]] = [:]
+    /// When this run took over the flows of the last one.
+    var inheritedAt: UInt64 = 0
     /// Packets that wait for state of another host.
     var stateQueryQueue = StateQueryQueue()
     /// Packets for ports that may be moving to this host.
@@ -317,7 +319,7 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
     func remove(_ id: FlowID, isIdle: Bool = false, _ thread: any DatapathThread) {
         if isIdle { thread.remove(id) } else { settle(id, removing: true, thread) }
         counted?.forget(id)
-        if !stateful.isEmpty { stateful[id] = nil }
+        if !stateful.isEmpty { releaseConnections(of: id) }
         flows.remove(id)
     }
 

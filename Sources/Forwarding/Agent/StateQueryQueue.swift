@@ -21,6 +21,8 @@ struct StateQueryQueue {
         var times = 1
         /// The source and destination, if the packet is a first fragment.
         var fragmentEnds: [IPAddress] = []
+        /// Whether it waits for the replies of all hosts. The first may be an outdated record, which only its owner can end.
+        var awaitsAllHosts = false
     }
 
     private var held: [HeldPacket] = []
@@ -78,7 +80,7 @@ struct StateQueryQueue {
     mutating func take(_ tags: Set<Tag>) -> [HeldPacket] {
         if !unknown.isEmpty { for tag in tags { unknown[tag] = nil } }
         guard !held.isEmpty, tags.contains(where: { ofTag[$0] != nil }) else { return [] }
-        return remove { packet in packet.missed.contains { tags.contains($0.tag) } }
+        return remove { packet in !packet.awaitsAllHosts && packet.missed.contains { tags.contains($0.tag) } }
     }
 
     /// Takes out the packets that have waited long enough: no host knows their state, or none has answered.
@@ -86,7 +88,7 @@ struct StateQueryQueue {
         due <= now ? takeUnknown(now) { $0.until <= now } : []
     }
 
-    /// Takes out the packets that wait only for these tags, which all other hosts have reported as unknown.
+    /// Takes out the packets that wait only for these tags, for which all other hosts have replied.
     mutating func take(unknown tags: Set<Tag>, now: UInt64) -> [HeldPacket] {
         takeUnknown(now) { packet in packet.missed.allSatisfy { tags.contains($0.tag) } }
     }
@@ -110,7 +112,7 @@ extension PacketThread {
     /// Whether the last simulated packet would begin a translation in the middle of a TCP connection. Another host may know the connection,
     /// with another port.
     func picksUp(_ key: FlowKey) -> Bool {
-        key.ipProtocol == IPProtocol.tcp && !simulator.verdict.missed.isEmpty
+        key.ipProtocol == IPProtocol.tcp && !key.isSYN && !simulator.verdict.missed.isEmpty
             && simulator.verdict.translations.contains { $0.isNew }
     }
 
@@ -118,6 +120,14 @@ extension PacketThread {
     /// started.
     var mayRepeatConnection: Bool {
         !simulator.verdict.missed.isEmpty && simulator.verdict.beginsConnection && !isCaughtUp
+    }
+
+    /// Has a node that has just started ask whether other hosts know a connection with the replies of a new one.
+    func doubtNewTranslations() {
+        guard simulator.verdict.translations.contains(where: \.isNew), !isCaughtUp else { return }
+        for use in simulator.verdict.translations where use.isNew && use.keepsSource {
+            simulator.noteMissing(.translation(use.reply, zone: use.zone))
+        }
     }
 
     var isCaughtUp: Bool { epoch.fabric.hostNames.count < 2 || epoch.replication?.mayPickUp(now: now) == true }
@@ -175,21 +185,23 @@ extension PacketThread {
         let missed = simulator.verdict.missed
         let isAsked = stateQueryQueue.isAsked(missed)
         var keys: [UInt8] = []
+        var isError = false
         for one in missed {
             switch one {
             case .connection(let tuple, let zone): keys += FlowReplication.key(ofConnection: tuple, zone: zone)
             case .translation(let tuple, let zone): keys += FlowReplication.key(ofTranslation: tuple, zone: zone)
-            case .entry(let query): keys += FlowReplication.key(of: query)
+            case .entry(let query):
+                keys += FlowReplication.key(of: query)
+                isError = query.tuple.ipProtocol != packet.key.ipProtocol
             case .fragment: break
             }
         }
         let (since, times) = if case .again(let since, let times) = attempt { (since, times) } else { (now, 0) }
-        let isLost = simulator.verdict.outputs.isEmpty && simulator.verdict.packets.isEmpty && !keys.isEmpty
-        let longest = isLost ? AgentLimits.heldDroppedNanoseconds : AgentLimits.heldNanoseconds
         let held = StateQueryQueue.HeldPacket(
-            packet: packet.owned(), port: port, missed: missed, since: since, until: since &+ longest, times: times + 1,
+            packet: packet.owned(), port: port, missed: missed, since: since,
+            until: since &+ AgentLimits.heldNanoseconds, times: times + 1,
             fragmentEnds: packet.key.ipFragment == FragmentKind.first
-                ? [packet.key.ipSource, packet.key.ipDestination] : [])
+                ? [packet.key.ipSource, packet.key.ipDestination] : [], awaitsAllHosts: isError)
         if times == 0 { counters.held &+= 1 }
         stateQueryQueue.hold(held)
         if !isAsked, !keys.isEmpty {
@@ -204,7 +216,7 @@ extension PacketThread {
     func decide(_ held: [StateQueryQueue.HeldPacket], isOver: Bool, _ thread: any DatapathThread) {
         for one in held {
             guard let port = epoch.fabric.port(one.port) else { continue }
-            let mayWait = !isOver && one.until > now && one.times < AgentLimits.heldTimes
+            let mayWait = (!isOver || one.awaitsAllHosts) && one.until > now && one.times < AgentLimits.heldTimes
             let attempt: Attempt = mayWait ? .again(since: one.since, times: one.times) : .last
             guard decide(kept: one.packet, at: port, attempt, thread) else { continue }
             if !isOver { counters.released &+= 1 }

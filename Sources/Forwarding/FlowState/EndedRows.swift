@@ -32,12 +32,13 @@ final class EndedRows: Sendable {
     /// Number of endings that were forgotten early, because there were too many.
     var forgotten: UInt64 { state.withLock { $0.forgotten } }
 
-    func add(_ endings: Set<Ending>, now: UInt64) {
+    /// - Parameter earlier: endings that have their own times.
+    func add(_ endings: Set<Ending>, earlier: [Entry] = [], now: UInt64) {
         state.withLock { state in
             let milliseconds = state.stamps.milliseconds(now: now)
-            for ending in endings {
-                put((ending, milliseconds), &state)
-                if state.unwritten.count < StateLimits.endings { state.unwritten.append((ending, milliseconds)) }
+            for entry in earlier + endings.map({ ($0, milliseconds) }) {
+                put(entry, &state)
+                if state.unwritten.count < StateLimits.endings { state.unwritten.append(entry) }
             }
         }
     }
@@ -115,14 +116,15 @@ extension StateTable {
     package func end(_ endings: Set<Ending>, now: UInt64) -> Set<Tag> {
         if endings.isEmpty { return [] }
         let set = EndingSet(endings)
-        // Most hosts don't know an unanswered translation. They may have an earlier one with its tuple, to another server.
-        let unanswered = translations.list(limit: Int(StateLimits.endedLookedAt)) {
-            !$0.life.isShared && set.ends($0.original, server: $0.reply.source, in: $0.zone)
+        // Other hosts may not know a young translation. They may have an earlier one with its tuple, to another server.
+        let young = translations.list(limit: Int(StateLimits.endedLookedAt)) {
+            (!$0.life.isShared || now < $0.life.created + StateLimits.endedGraceMilliseconds * 1_000_000)
+                && set.ends($0.original, server: $0.reply.source, in: $0.zone)
         }
-        let tuples = unanswered.filter {
+        let tuples = young.filter {
             $0.original.ipProtocol == IPProtocol.tcp && $0.original.destination != $0.reply.source
         }
-        ended.add(endings.union(tuples.map { Ending($0.original, in: $0.zone) }), now: now)
+        ended.add(endings, earlier: tuples.map { (Ending($0.original, in: $0.zone), $0.stamp.milliseconds) }, now: now)
         replicationLog.journalBell.ring()
         var gone: [Tag] = []
         // Release the locks after each step, because packets wait for them.
@@ -146,6 +148,12 @@ extension StateTable {
             if let client = ending.address { _ = affinities.forget(.init(client: client, pool: ending.zone), now: now) }
         }
         return Set(gone)
+    }
+
+    /// Whether a row that was last used at some time belongs to a workload that is gone.
+    package func hasEnded(_ row: PathRow, used: UInt64, now: UInt64) -> Bool {
+        let server = if case .translation(let use) = row { use.reply.source } else { row.tuple.destination }
+        return ended.refuses(row.tuple.source, server, in: row.zone, stamp: .none, age: now - min(now, used), now: now)
     }
 
     /// Whether a connection was ended by command in the last days.

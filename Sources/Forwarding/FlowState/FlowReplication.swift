@@ -49,7 +49,7 @@ package final class FlowReplication: Sendable {
     private let transport: any StateTransport
     /// Called with the tags of changed state: flows with these tags must be decided again.
     private let onNews: @Sendable (Set<Tag>) -> Void
-    /// Called with the tags of requested state that no other host knows.
+    /// Called with the tags of a request once all other hosts have replied. What is still missing, no host knows.
     private let onUnknown: @Sendable (Set<Tag>) -> Void
     /// Called when tables must be compared with a peer.
     private let onCompare: @Sendable (PeerID) -> Void
@@ -72,14 +72,18 @@ package final class FlowReplication: Sendable {
     }
     private struct Want {
         var keys: [UInt8]
+        var receipt: Tag
         var tags: Set<Tag>
-        /// Peers that have not yet answered that they don't know it.
+        /// Peers that have not yet replied.
         var peers: [PeerID]
         var next: UInt64
-        var left = 2
+        var pause = FlowReplication.firstPause
     }
-    /// Delay before a request is repeated, nanoseconds. The second repetition follows after three times as long.
-    private static let askAgain: UInt64 = 5_000_000
+    /// Delays before a request is repeated, nanoseconds. Each is twice the last.
+    private static let firstPause: UInt64 = 5_000_000
+    private static let longestPause: UInt64 = 160_000_000
+    /// Time for which a silent peer is still awaited. After a short partition, its next datagram may be a second away.
+    private static let silenceGrace: UInt64 = 3_000_000_000
 
     package init(
         _ table: StateTable, over transport: any StateTransport,
@@ -159,9 +163,9 @@ package final class FlowReplication: Sendable {
     package func want(_ keys: [UInt8], _ tags: Set<Tag>, from peers: [PeerID], now: UInt64) {
         counted.withLock { $0.wanted &+= 1 }
         // Register the request before it is sent: peers may answer at once.
-        flushes.withLock {
-            $0.wants.append(Want(keys: keys, tags: tags, peers: peers, next: now &+ FlowReplication.askAgain))
-        }
+        let want = Want(
+            keys: keys, receipt: Self.receipt(for: keys), tags: tags, peers: peers, next: now &+ Self.firstPause)
+        flushes.withLock { $0.wants.append(want) }
         for peer in peers { send(.wanted(keys), to: peer) }
         onPending()
     }
@@ -169,49 +173,58 @@ package final class FlowReplication: Sendable {
     private func askAgain(_ now: UInt64) {
         let due = flushes.withLock { flushes -> [Want] in
             let due = flushes.wants.filter { $0.next <= now }
-            if due.isEmpty { return [] }
-            flushes.wants.removeAll { $0.next <= now }
-            for var want in due where want.left > 1 {
-                want.left -= 1
-                want.next = now &+ 3 * FlowReplication.askAgain
-                flushes.wants.append(want)
-            }
+            if !due.isEmpty { flushes.wants.removeAll { $0.next <= now } }
             return due
         }
-        for want in due where !isKnown(want.keys, now) {
+        for var want in due {
+            guard !awaited(among: Set(want.peers), now: now).isEmpty else {
+                onUnknown(want.tags)
+                continue
+            }
+            if want.pause < Self.longestPause {
+                want.pause *= 2
+                want.next = now &+ want.pause
+                flushes.withLock { [want] in $0.wants.append(want) }
+            }
             for peer in want.peers { send(.wanted(want.keys), to: peer) }
         }
     }
 
-    /// Notes that a peer doesn't know requested state. If no reachable peer knows it, its packets stop waiting.
+    /// Leaves out peers that have gone silent. A host that has just started can't tell yet which those are.
+    private func awaited(among peers: Set<PeerID>, now: UInt64) -> Set<PeerID> {
+        guard mayPickUp(now: now) else { return peers }
+        return table.replicationLog.replicator.withLock { replicator in
+            peers.filter { replicator.hears($0, now: now - min(now, Self.silenceGrace)) }
+        }
+    }
+
+    /// Ends the unknown tags of a reply, to say that the peer has sent all that it has. Versions up to 0.5 ignore it, and send none.
+    private static func receipt(for keys: [UInt8]) -> Tag {
+        // FNV-1a.
+        Tag(bits: keys.reduce(0xcbf2_9ce4_8422_2325) { ($0 ^ UInt64($1)) &* 0x100_0000_01b3 })
+    }
+
+    /// Notes a peer's reply to requests. Their packets stop waiting when the last awaited peer has replied.
     private func note(unknown tags: Set<Tag>, from peer: PeerID, now: UInt64) {
+        func isAnswered(_ want: Want) -> Bool { tags.contains(want.receipt) || want.tags.isSubset(of: tags) }
         let left = flushes.withLock { flushes -> Set<PeerID> in
             var left: Set<PeerID> = []
-            for place in flushes.wants.indices where flushes.wants[place].tags.isSubset(of: tags) {
+            for place in flushes.wants.indices where isAnswered(flushes.wants[place]) {
                 flushes.wants[place].peers.removeAll { $0 == peer }
                 left.formUnion(flushes.wants[place].peers)
             }
             return left
         }
-        // Don't wait for unreachable peers.
-        let awaited = table.replicationLog.replicator.withLock { replicator in
-            left.filter { replicator.hears($0, now: now) }
-        }
+        let awaited = awaited(among: left, now: now)
         let given = flushes.withLock { flushes -> Set<Tag> in
             var given: Set<Tag> = []
             for place in flushes.wants.indices.reversed()
-            where flushes.wants[place].tags.isSubset(of: tags) && awaited.isDisjoint(with: flushes.wants[place].peers) {
+            where isAnswered(flushes.wants[place]) && awaited.isDisjoint(with: flushes.wants[place].peers) {
                 given.formUnion(flushes.wants.remove(at: place).tags)
             }
             return given
         }
         if !given.isEmpty { onUnknown(given) }
-    }
-
-    /// Whether any of the requested state has arrived.
-    private func isKnown(_ keys: [UInt8], _ now: UInt64) -> Bool {
-        var unknown: Set<Tag> = []
-        return (try? table.find(keys, now: now, unknown: &unknown))?.isEmpty == false
     }
 
     /// Peers that asked for this connection just before it existed. They drop its packets, so replicate it to them first.
@@ -324,7 +337,8 @@ package final class FlowReplication: Sendable {
                     let forgotten = recentRequesters.note(peer, unknown, now: now)
                     if forgotten > 0 { counted.withLock { $0.forgottenRequesters &+= UInt64(forgotten) } }
                     // A host that has just started can't tell whether state is unknown to all.
-                    let rest: GossipFrame? = !unknown.isEmpty && isCaughtUp ? .unknown(unknown.map(\.bits)) : nil
+                    let rest: GossipFrame? =
+                        isCaughtUp ? .unknown(unknown.map(\.bits) + [Self.receipt(for: keys).bits]) : nil
                     if !rows.isEmpty {
                         counted.withLock { $0.found &+= 1 }
                         send(.found(rows), rest, to: peer)

@@ -102,6 +102,8 @@ final class LearnedRows<Key: LearnedKey>: RowTable {
         state.withLock { state in state.secondaryPlaces[secondaryKey].map { state.entries[Int($0)].row } }
     }
 
+    func isContested(secondaryKey: UInt64) -> Bool { state.withLock { $0.runnersUp[secondaryKey] != nil } }
+
     /// Calls `body` with each entry until it returns false. The table isn't locked meanwhile.
     func visit(_ body: (Row) -> Bool) {
         var next: Int? = 0

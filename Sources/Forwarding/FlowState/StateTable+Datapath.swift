@@ -79,6 +79,10 @@ extension StateTable {
         return entries.entry(secondaryKey: Tag.entry(tuple, sentBy: port).bits).map(StoredRecord.init)
     }
 
+    package func hasRivalRecords(of tuple: ConnectionTuple, sentBy port: Tag) -> Bool {
+        entries.isContested(secondaryKey: Tag.entry(tuple, sentBy: port).bits)
+    }
+
     /// - Parameter tuple: before the NAT of the port's entry.
     package func liveRecord(of tuple: ConnectionTuple, receivedBy port: Tag) -> StoredRecord? {
         let row =
@@ -105,20 +109,17 @@ extension StateTable {
         entries.learn(key, record, after: after, now: used, &newEntries) == .news ? key.tags(record) : []
     }
 
-    /// Appends the record that another host queries. Returns whether it is a reservation that the host waits for. Any other
-    /// record may be outdated, so the host also waits until all others have replied.
-    func answer(_ query: EntryQuery, now: UInt64, into out: inout ByteWriter) -> Bool {
+    /// Appends the records that another host queries, and the end of one that the query has shown to be outdated.
+    func answer(_ query: EntryQuery, now: UInt64, into out: inout ByteWriter) {
         let before = liveRecord(of: query.tuple, sentBy: query.sender)
         let published = entryQueries.closure?(query) ?? []
         let live = liveRecord(of: query.tuple, sentBy: query.sender)
-        let isAwaited = query.handsOver && live?.value.label.isReservation == true
         var keys: [EntryKey] = []
         if let before, record(before.key)?.stamp != before.stamp { keys.append(before.key) }
-        if let live, isAwaited || !query.handsOver { keys += published + [live.key] }
+        if let live, live.value.label.isReservation || !query.handsOver { keys += published + [live.key] }
         for (index, key) in keys.enumerated() where !keys[..<index].contains(key) {
             entries.write(key, now: now, into: &out)
         }
-        return isAwaited
     }
 
     // MARK: - Rows

@@ -65,8 +65,7 @@ extension StateTable {
             let (kind, form) = try reader.head()
             count += 1
             if kind == .entry {
-                let query = try EntryQuery(reading: &reader, form)
-                if !answer(query, now: now, into: &out) { unknown.insert(MissedState.entry(query).tag) }
+                answer(try EntryQuery(reading: &reader, form), now: now, into: &out)
                 continue
             }
             var start = reader

@@ -47,6 +47,8 @@ package protocol FlowStateView: AnyObject, Sendable {
     func isStopped(_ host: Tag) -> Bool
     /// The live record of a connection in which a port sends packets with this tuple. See ``Tag/entry(_:sentBy:)``.
     func record(of tuple: ConnectionTuple, sentBy port: Tag) -> (key: EntryKey, value: EntryRecord)?
+    /// Whether there are several such records: the connections have collided, and one has yet to get another source port.
+    func hasRivalRecords(of tuple: ConnectionTuple, sentBy port: Tag) -> Bool
     /// Whether the zone of the port with this tunnel key is closed until it is restored. Verdicts that depend on it have the
     /// port's tag.
     func isRestoring(_ port: UInt32) -> Bool
@@ -81,6 +83,7 @@ extension FlowStateView {
     package func canReach(_ host: Tag) -> Bool { true }
     package func isStopped(_ host: Tag) -> Bool { false }
     package func record(of tuple: ConnectionTuple, sentBy port: Tag) -> (key: EntryKey, value: EntryRecord)? { nil }
+    package func hasRivalRecords(of tuple: ConnectionTuple, sentBy port: Tag) -> Bool { false }
     package func isRestoring(_ port: UInt32) -> Bool { false }
     package func isCounted(_ tenant: Tag) -> Bool { false }
     package func hasRoomForEntries(of tenant: Tag) -> Bool { true }

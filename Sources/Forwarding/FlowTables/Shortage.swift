@@ -10,7 +10,7 @@ package struct Shortage: Hashable, Sendable {
         /// A host's tables.
         case connections, translations, conntrack, records
         case stations, leases, affinities, groups, routes, healths
-        case sourcePorts, flows
+        case sourcePorts, flows, neighborQueries
 
         package var isQuota: Bool {
             [.tenantConnections, .portConnections, .tenantTranslations, .portTranslations].contains(self)
@@ -35,6 +35,7 @@ package struct Shortage: Hashable, Sendable {
             case .healths: "the limit of health check results"
             case .sourcePorts: "the end of its SNAT ports"
             case .flows: "its share of the host's flow table"
+            case .neighborQueries: "the limit of unanswered ARP and neighbor queries"
             }
         }
     }

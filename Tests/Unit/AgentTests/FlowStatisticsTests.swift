@@ -94,7 +94,7 @@ import Wire
         }
         scene.send(segment(0x02), port: 1)
         scene.send(segment(0x10), port: 1)
-        #expect(phase() == [.opening])
+        #expect(phase() == [.open])
         // Its flow carries a reset, which is known when statistics are read.
         let flow = try #require(scene.datapath.installed.first { $0.value.key.sourcePort == 801 }?.key)
         func carry(_ flags: UInt16) {

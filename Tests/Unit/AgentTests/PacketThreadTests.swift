@@ -222,6 +222,14 @@ import Wire
         #expect(scene.datapath.installed.count == standing)
     }
 
+    @Test func `a scan that uses up the neighbor queries of a port is reported`() throws {
+        let scene = Scene(try draw(Self.drawing().replacing("10.0.2.1/24", with: "10.0.2.1/23")))
+        for number in 2..<200 { scene.send(packet(to: "10.0.2.\(number)"), port: 1) }
+        #expect(scene.state.shortages.take().isEmpty)
+        for number in 2..<200 { scene.send(packet(to: "10.0.3.\(number)"), port: 1) }
+        #expect(scene.state.shortages.take().map(\.resource) == [.neighborQueries])
+    }
+
     @Test func `a port that opens flow after flow leaves room for the others`() throws {
         let scene = Scene(try draw(Self.drawing()))
         var frame = Frame.ethernet(
@@ -236,6 +244,7 @@ import Wire
         flood(AgentLimits.flowsPerThread / 2 + 500, port: 1)
         #expect(scene.thread.flows.count(ofPort: 1) == AgentLimits.flowsPerThread / 2)
         #expect(scene.thread.counters.tableFull == 500)
+        #expect(scene.state.shortages.take().contains { $0.resource == .flows })
         flood(500, port: 2)
         #expect(scene.thread.flows.count(ofPort: 2) == 500)
     }

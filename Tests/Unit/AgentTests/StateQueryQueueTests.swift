@@ -20,6 +20,15 @@ import Wire
         .init(packet: OwnedPacket(bytes: []), port: port, missed: [missed(number)], until: until)
     }
 
+    @Test func `an ICMP error waits for all hosts, whatever the first one sends`() {
+        var queue = StateQueryQueue()
+        var error = packet(1, until: 100)
+        error.awaitsAllHosts = true
+        queue.hold(error)
+        #expect(queue.take([missed(1).tag]).isEmpty)
+        #expect(queue.take(unknown: [missed(1).tag], now: 10).count == 1)
+    }
+
     @Test func `who waits leaves when it is known, or when nobody knows it, and does not wait for the same at once`() {
         var queue = StateQueryQueue()
         #expect(queue.admits([missed(1)], at: port, now: 5))

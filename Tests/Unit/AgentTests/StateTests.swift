@@ -33,7 +33,7 @@ import Wire
         #expect(state.learn(.translation(use(4000, from: 1), flags: 2), now: 1) == .news)
         #expect(state.learn(.translation(use(4000, from: 2), flags: 2), now: 1) == .conflict)
         #expect(state.learn(.translation(use(4001, from: 2), flags: 2), now: 1) == .news)
-        #expect(state.learn(.translation(use(4000, from: 1), flags: 0x10), now: 2) == .known)
+        #expect(state.learn(.translation(use(4000, from: 1), flags: 0), now: 2) == .known)
         #expect(state.translationCount.count == 2)
         // What nobody uses any more is anybody's.
         let late = 100 * UInt64(1_000_000_000)

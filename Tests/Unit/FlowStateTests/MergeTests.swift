@@ -259,6 +259,7 @@ private func masquerade(_ port: UInt16, as translated: UInt16) -> TranslationUse
         hosts.run(for: 20_000_000)
         let asker = hosts.hosts[2]
         let others = [hosts.hosts[0].id, hosts.hosts[1].id]
+        asker.replication.setCaughtUp()
         let keys = FlowReplication.key(ofConnection: tcp(1), zone: zone)
         let tags: Set<Wire.Tag> = [.connection(tcp(1), zone: zone)]
         func ask() -> Bool {
@@ -280,14 +281,32 @@ private func masquerade(_ port: UInt16, as translated: UInt16) -> TranslationUse
         hosts.run(for: 6_000_000)
         #expect(asker.news.unknown.withLock { $0 } == tags)
         hosts.isLost.withLock { $0 = { from, _ in from == others[1] } }
-        hosts.run(for: 3 * second)
+        hosts.run(for: 6 * second)
         #expect(ask(), "one that was not heard for seconds is not there")
-        // One that knows tells, and then there is nothing that nobody knows.
+        // A reply with rows counts too. They are merged before the wait ends.
         hosts.isLost.withLock { $0 = { _, _ in false } }
         hosts.run(for: 20_000_000)
         hosts.learn(0, .connection(tcp(1), zone: zone, flags: 0x02))
-        #expect(!ask())
+        #expect(ask())
         #expect(hosts.connection(2, tcp(1), zone: zone) != nil)
+    }
+
+    @Test func `the replies to one query don't end the wait for another`() {
+        let hosts = Hosts(2)
+        for host in hosts.hosts { host.replication.setCaughtUp() }
+        hosts.run(for: 20_000_000)
+        let asker = hosts.hosts[1]
+        func ask(_ tuple: ConnectionTuple) {
+            let keys = FlowReplication.key(ofConnection: tuple, zone: zone)
+            asker.replication.want(keys, [.connection(tuple, zone: zone)], from: [hosts.hosts[0].id], now: hosts.now)
+            hosts.deliver()
+            hosts.deliver()
+        }
+        hosts.isLost.withLock { $0 = { _, _ in true } }
+        ask(tcp(1))
+        hosts.isLost.withLock { $0 = { _, _ in false } }
+        ask(tcp(2))
+        #expect(asker.news.unknown.withLock { $0 } == [.connection(tcp(2), zone: zone)])
     }
 
     @Test func `in whichever order rows come, the same stands`() throws {

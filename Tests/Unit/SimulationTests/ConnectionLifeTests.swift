@@ -26,8 +26,10 @@ import Wire
         Recording("nobody answers", "0 c S, 1 c S, 3 c S", .opening, known: 63),
         Recording(
             "a forged sender is answered six times", "0 c S, 0 s S., 1 s S., 3 s S., 7 s S., 31 s S.", .opening,
-            known: 60),
+            known: 91),
         Recording("a handshake", handshake, .open, known: 432_000),
+        Recording("a handshake whose answer passed another host", "0 c S, 0 c .", .open, known: 432_000),
+        Recording("a stray segment", "0 c ., 1 c .", .opening, known: 61),
         Recording("both open at once (RFC 9293 section 3.5)", "0 c S, 0 s S, 0 c S., 0 s S.", .open, known: 432_000),
         Recording("a connection that is older than what is known", "0 c P., 0 s .", .open, known: 432_000),
         Recording("refused", "0 c S, 0 s R.", .closed, known: 10),

@@ -22,7 +22,7 @@ package struct BarrierCounters: Sendable {
 ///
 /// 1. Close the zone. Packets without an entry are held.
 /// 2. Ask the other hosts to publish their connections with its port. The port's last host first stops committing.
-/// 3. Insert answered connections before others, and newer before older. Servers' entries follow from the same records.
+/// 3. Insert claimed and answered connections before others, and newer before older. Servers' entries follow from the same records.
 /// 4. Add the sentinel, and open.
 extension ConnectionCollector {
     struct Barrier {
@@ -132,13 +132,18 @@ extension ConnectionCollector {
         withBatch(now) { batch in
             let zoneOfPort = batch.view.zonesByTrackingID(zones.keys)
             let records = state.records { key, record in
-                !record.phase.hasEnded && (zoneOfPort[key.owner] != nil || zoneOfPort[record.server] != nil)
+                !record.phase.hasEnded && !record.isClaim
+                    && (zoneOfPort[key.owner] != nil || zoneOfPort[record.server] != nil)
             }
             var entries: [DatapathConnection] = []
-            for var record in records.sorted(by: { $0.outranks($1) }) where !contradictsRows(record) {
+            let ranked = records.filter { !contradictsRows($0) }.map { (rank: rank(of: $0), record: $0) }
+            for var record in ranked.sorted(by: { ($0.rank, $0.record.stamp) > ($1.rank, $1.record.stamp) }).map(
+                \.record)
+            {
+                // Uses are replicated rarely.
+                record.used = now
                 // The connection may have gone on in an entry that was lost.
                 if isOutdated(record.value.host, zoneOfPort[record.key.owner] != nil) {
-                    record.used = now
                     if record.value.phase.isHalfOpen { record.value.phase = .open }
                     if record.value.phase == .unanswered { record.value.phase = .answered }
                 }
@@ -164,6 +169,13 @@ extension ConnectionCollector {
             // Packets that have found their entry now needn't wait any longer.
             batch.news.formUnion(zones.keys.compactMap(batch.view.port).map(batch.view.fabric.tag))
         }
+    }
+
+    /// Decides between records with one tuple: first what the server's zone has claimed, then answered connections.
+    private func rank(of record: StoredRecord) -> Int {
+        let claim = state.record(EntryKey(owner: record.value.server, record.value.delivered))?.value
+        if let claim, claim.isClaim, claim.claimant == record.value.claimant { return 2 }
+        return record.value.phase.isAnswered ? 1 : 0
     }
 
     /// Whether a record is the reservation of an earlier connection. Rows own the present one, and reach other hosts sooner.
@@ -328,11 +340,5 @@ extension Fabric {
             ports.formUnion(request.port == 0 ? keys : isOutside ? [] : [request.port])
         }
         return (ready, ports)
-    }
-}
-
-extension StoredRecord {
-    fileprivate func outranks(_ other: StoredRecord) -> Bool {
-        value.phase.isAnswered == other.value.phase.isAnswered ? stamp > other.stamp : value.phase.isAnswered
     }
 }

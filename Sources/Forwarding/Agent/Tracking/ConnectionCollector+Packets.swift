@@ -63,6 +63,17 @@ extension ConnectionCollector {
         }
     }
 
+    /// Fragments bypass the zones. A server's entry that stayed unanswered would expire long before its connection's rows.
+    func noteFragmentedReply(_ tuple: ConnectionTuple, in zone: UInt16, now: UInt64) {
+        guard var entry = tracker.find(tuple, in: zone, now: now), !entry.label.isClient, entry.phase == .unanswered,
+            entry.tuple != tuple
+        else { return }
+        // An update changes only the phase of TCP.
+        tracker.remove(entry)
+        (entry.phase, entry.used) = (.answered, now)
+        tracker.add(entry, now: now)
+    }
+
     /// Ends a client's entry whose server has changed, or hands it to rows.
     func release(_ tuple: ConnectionTuple, in zone: UInt16, keepingConnection: Bool, now: UInt64) {
         guard let entry = tracker.find(tuple, in: zone, now: now), entry.label.isClient, !entry.label.isReservation

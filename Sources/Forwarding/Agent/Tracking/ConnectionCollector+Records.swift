@@ -35,7 +35,7 @@ extension ConnectionCollector {
         let row = rows?.first { if case .translation = $0 { true } else { false } } ?? rows?.first
         guard let row, let life = state.life(of: row, now: batch.now) else { return nil }
         // After a hand-over, the server's entry may still carry the replies. They pass the reservation, but not the rows.
-        if entry.used > life.used + Self.rowLagNanoseconds {
+        if !life.isFinished, entry.used > life.used + Self.rowLagNanoseconds {
             state.keepAlive(rows ?? [], used: entry.used, newEntries: &batch.entries)
         }
         return life
@@ -51,7 +51,7 @@ extension ConnectionCollector {
     func publish(_ found: DatapathConnection, _ batch: inout Batch) {
         let (view, fabric) = (batch.view, batch.view.fabric)
         // A closed zone has only copies of records, or entries that a flush has let in.
-        guard view.scope.hasRecords, let port = view.port(found.zone),
+        guard view.scope.hasRecords, batch.hasRows || !found.label.isReservation, let port = view.port(found.zone),
             !state.isRestoring(fabric.ports[Int(port.value)].tunnelKey)
         else { return }
         guard found.isConsistent else { return remove(found, &batch) }
@@ -89,6 +89,23 @@ extension ConnectionCollector {
             $0.key != key && $0.used < entry.used && entry.phase.isAnswered ? $0.stamp : nil
         }
         batch.news.formUnion(state.publish(key, record, used: entry.used, after: rival, newEntries: &batch.entries))
+    }
+
+    /// Records a server's entry that is about to be lost, if it has no reply yet. The owners of such a connection and of one
+    /// that collided with it have equal records, so only this entry tells which has the tuple.
+    func publishClaim(_ entry: DatapathConnection, _ batch: inout Batch) {
+        guard batch.view.scope.hasRecords, !entry.phase.isAnswered, !entry.label.isDNS, entry.label.peer != 0,
+            batch.halfOpen < Self.maxHalfOpen, let port = batch.view.port(entry.zone)
+        else { return }
+        batch.halfOpen += 1
+        let owner = batch.view.fabric.owner(of: port)
+        let claim = EntryRecord(
+            translated: entry.tuple, label: TrackingLabel(isClient: true, peer: TrackingLabel.reservationPeer),
+            phase: entry.phase, lifetimeSeconds: UInt32(lifetime(of: entry, for: owner) / 1_000_000_000),
+            server: Tag(bits: 0), delivered: entry.tuple, claimant: entry.label.claimant, host: batch.view.host,
+            charged: owner, path: PackedPath(bytes: []))
+        let key = EntryKey(owner: batch.view.fabric.trackingID(of: port), entry.tuple)
+        _ = state.publish(key, claim, used: batch.now, newEntries: &batch.entries)
     }
 
     /// - Parameter path: `nil` if it is unknown for now. The record then has what the entry itself tells.
@@ -215,6 +232,7 @@ extension ConnectionCollector {
                         handOver(entry, &batch)
                     }
                 }
+                if !entry.label.isClient { publishClaim(entry, &batch) }
                 tracker.remove(entry)
             }
             return batch.view.departed
@@ -252,16 +270,17 @@ extension ConnectionCollector {
 
     /// Replaces or ends a zone's record whose connection has closed, although no sweep has seen that yet.
     private func correct(_ record: StoredRecord, in zone: UInt16, _ batch: inout Batch) {
-        guard record.value.isOwnedByEntry, let port = batch.view.port(zone),
-            record.key.owner == batch.view.fabric.trackingID(of: port),
+        guard let port = batch.view.port(zone), record.key.owner == batch.view.fabric.trackingID(of: port),
             !state.isRestoring(batch.view.fabric.ports[Int(port.value)].tunnelKey)
         else { return }
         if let entry = tracker.find(record.key.tuple, in: zone, now: batch.now), entry.tuple == record.key.tuple {
-            if entry.label.isClient, entry.phase.hasEnded || !entry.isCopied(by: record.value) {
-                publish(entry, &batch)
-            }
+            if entry.label.isClient { publish(entry, &batch) }
         } else if tracker.find(record.value.translated.reversed, in: zone, now: batch.now) != nil {
-            // A missing entry alone may be the result of a flush.
+            end(record, &batch)
+        } else if record.value.isOwnedByEntry, !batch.view.incomplete.contains(zone),
+            Sentinel.find(in: zone, tracker, now: batch.now) != nil
+        {
+            // No flush has taken the entry, so it has expired.
             end(record, &batch)
         }
     }

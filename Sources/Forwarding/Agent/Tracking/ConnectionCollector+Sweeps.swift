@@ -31,6 +31,7 @@ extension ConnectionCollector {
                     }
                     return
                 }
+                if entry.label.isReservation, !batch.hasRows { return }
                 // Following a reservation costs simulations, and a silent one has no news until it is idle.
                 if scope == .active, entry.label.isReservation, now > entry.used + 2 * Self.refreshInterval,
                     !entry.isIdle(now: now)
@@ -78,7 +79,15 @@ extension ConnectionCollector {
     private func enforceLifetime(of entry: DatapathConnection, at port: PortIndex, _ batch: inout Batch) -> Bool {
         let isReservation = entry.label.isClient && entry.label.isReservation
         let life = isReservation ? lifeOfRows(entry, at: port, &batch) : nil
-        let current = isReservation ? entry.following(life) : entry
+        var current = isReservation ? entry.following(life) : entry
+        // A server's entry doesn't see fragments, but must keep the tuple for as long as they pass.
+        if !entry.label.isClient, entry.phase == .answered,
+            let record = state.liveRecord(of: entry.tuple.reversed, sentBy: batch.view.fabric.trackingID(of: port)),
+            record.value.label.isReservation
+        {
+            current.used = max(
+                entry.used, min(batch.now, record.used + UInt64(record.value.lifetimeSeconds) * 125_000_000))
+        }
         // A reservation lasts as long as its rows, also after the second FIN, when segments may still be repeated.
         let lifetime = life == nil ? lifetime(of: current, for: batch.view.owner(of: entry, at: port)) : .max / 2
         if batch.now > current.used + lifetime || life?.phase == .closed {
@@ -116,7 +125,7 @@ extension ConnectionCollector {
             let incomplete = batch.view.closed.union(batch.view.incomplete)
             let zones = batch.view.zonesByTrackingID(batch.view.keys.keys.filter { !incomplete.contains($0) })
             let vanished = state.records { key, record in
-                !record.phase.hasEnded && zones[key.owner] != nil
+                !record.phase.hasEnded && !record.isClaim && zones[key.owner] != nil
                     && !seen.contains(.entry(key.tuple, sentBy: key.owner))
             }
             for record in vanished {

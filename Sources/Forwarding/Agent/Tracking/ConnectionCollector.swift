@@ -21,7 +21,7 @@ import Wire
 /// | reservation | rows begin or take over the connection | with its rows, or its port leaves; never as an ordinary entry |
 ///
 /// In each state, an idle entry is skipped by frequent sweeps, and parked if the table would drop it before its lifetime is over.
-/// A barrier restores entries in their last published state. Servers' entries have no records of their own.
+/// A barrier restores entries in their last published state. Servers' entries follow from the same records.
 ///
 /// Lock order: `progress`, then `view`, then the locks of ``StateTable`` and the tracker, none of which calls back. Packet
 /// threads never take `progress`, because a sweep holds it for long. What they write meanwhile, the next sweep reconciles.
@@ -89,6 +89,8 @@ package final class ConnectionCollector: Sendable {
     struct Batch: ~Copyable {
         let view: View
         let now: UInt64
+        /// A node that has just started may have no rows yet, or those of earlier connections. It can't judge reservations.
+        let hasRows: Bool
         var simulator: Simulator
         var entries = NewLogEntries()
         var news: Set<Tag> = []
@@ -213,6 +215,7 @@ package final class ConnectionCollector: Sendable {
         progress.withLock { _ in
             withBatch(now) { batch in
                 visit(.all, &batch) { entry, batch in
+                    if isLast, !entry.label.isClient { publishClaim(entry, &batch) }
                     guard entry.label.isClient, !entry.label.isDNS || isLast && !entry.phase.isAnswered else { return }
                     publish(entry, &batch)
                 }
@@ -252,7 +255,8 @@ package final class ConnectionCollector: Sendable {
     func withBatch<Result>(_ now: UInt64, _ body: (inout Batch) -> Result) -> Result {
         let view = view.withLock { $0 }
         var batch = Batch(
-            view: view, now: now, simulator: Simulator(fabric: view.fabric, state: state, scope: view.scope))
+            view: view, now: now, hasRows: view.replication?.mayPickUp(now: now) ?? true,
+            simulator: Simulator(fabric: view.fabric, state: state, scope: view.scope))
         let result = body(&batch)
         if !batch.entries.isEmpty { view.replication?.replicate(batch.entries, first: batch.urgent, now: now) }
         if !batch.news.isEmpty { post(.invalidate(batch.news)) }

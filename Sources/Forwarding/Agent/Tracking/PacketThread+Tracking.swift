@@ -40,7 +40,14 @@ extension PacketThread {
             return !holdsForRestore(packet, of: closed)
         }
         // The datagram before a fragmented one may have an entry that isn't committed yet.
-        if key.ipFragment == FragmentKind.first { thread.synchronize() }
+        if key.ipFragment == FragmentKind.first {
+            thread.synchronize()
+            if let zone = epoch.tracking.zones[epoch.fabric.tag(port)], key.ipProtocol == IPProtocol.udp,
+                !isArrival(key)
+            {
+                collector?.noteFragmentedReply(key.tuple, in: zone, now: now)
+            }
+        }
         guard let collector, let pass = key.trackingPass else { return true }
         let (match, role) = (key.trackingMatch, simulator.verdict.tracking?.role)
         if let match, !match.label.isReservation {
@@ -170,7 +177,6 @@ extension PacketThread {
         /// Another host's entry owns the connection, so rows would translate the packet differently or not at all.
         case handOver
 
-        var isOfError: Bool { self == .freshRecord || self == .record }
         /// Whether the packet is dropped if it can't wait.
         var isRequired: Bool { self == .record || self == .handOver }
     }
@@ -183,7 +189,10 @@ extension PacketThread {
             var query = entryQuery(for: packet, at: port)
         else { return .nothing }
         let isError = query.tuple.ipProtocol != packet.key.ipProtocol
-        guard isStateful || isError else { return .nothing }
+        let attachment = epoch.fabric.ports[Int(port.value)].attachment
+        guard isStateful || isError, attachment == .local || attachment == .remote else { return .nothing }
+        // The last packets of a port that has moved away only borrow a record's rows.
+        if attachment == .remote { query.handsOver = false }
         let isOwned =
             query.handsOver && state.liveRecord(of: query.tuple, sentBy: query.sender)?.value.isOwnedByEntry == true
         // A datagram that rows let through usually begins its connection.
@@ -191,9 +200,7 @@ extension PacketThread {
             lacksState || picksUp(packet.key) || answersUnknownSYN(packet.key)
             || !simulator.verdict.missed.isEmpty
                 && (packet.key.ipFragment == FragmentKind.first || packet.key.trackingMatch != nil)
-        guard isOwned || isSuspect || isError, epoch.fabric.ports[Int(port.value)].attachment == .local else {
-            return .nothing
-        }
+        guard isOwned || isSuspect || isError else { return .nothing }
         let sent = FlowKey(query.tuple, from: packet.key.etherSource, to: packet.key.etherDestination)
         query.hints = simulator.ownerHints(for: sent, at: port)
         let isAnswered = collector?.answer(query, now: now).isEmpty == false
@@ -202,16 +209,18 @@ extension PacketThread {
         let need =
             isOwned
             ? .handOver
-            : isError ? need(ofErrorAbout: query, at: port, isFresh: isAnswered || attempt != .first) : .nothing
+            : isError ? need(ofErrorAbout: query, at: port, isFresh: attempt.hasQueried) : .nothing
         if need != .nothing || isSuspect && !isAnswered { simulator.noteMissing(.entry(query)) }
         return need
     }
 
     private func need(ofErrorAbout query: EntryQuery, at port: PortIndex, isFresh: Bool) -> OwnerNeed {
-        guard let zone = epoch.tracking.zones[epoch.fabric.tag(port)],
-            let label = collector?.tracker.find(query.tuple, in: zone, now: now)?.label, !label.isClient,
-            !label.isReservation
-        else { return .nothing }
+        let zone = epoch.tracking.zones[epoch.fabric.tag(port)]
+        let label = zone.flatMap { collector?.tracker.find(query.tuple, in: $0, now: now) }?.label
+        if label?.isClient == true { return .nothing }
+        guard let label, !label.isReservation else {
+            return simulator.verdict.hasBorrowedRows && !isFresh ? .freshRecord : .nothing
+        }
         guard let record = state.liveRecord(of: query.tuple, sentBy: query.sender)?.value,
             record.label.isReservation || record.claimant == label.claimant
         else { return .record }

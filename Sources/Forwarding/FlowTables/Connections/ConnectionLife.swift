@@ -65,8 +65,8 @@ public struct ConnectionLifetimes: Sendable, Equatable {
 package enum ConnectionPhase: String, Sendable, CaseIterable {
     /// TCP: the handshake is under way.
     case opening
-    /// TCP: the client has acknowledged the server's answer, and neither side has ended the connection. Forged senders never get
-    /// here, so their connections last a minute and not hours.
+    /// TCP: the client has followed its SYN with an ACK, and neither side has ended the connection. A SYN flood never gets here,
+    /// so its connections last a minute and not days.
     case open
     /// TCP: a side has sent FIN.
     case closing
@@ -128,7 +128,7 @@ public struct ConnectionLife: Sendable {
         return isAnswered && isConfirmed ? .open : .opening
     }
 
-    /// TCP: whether the client has sent the third segment of the handshake (RFC 9293 section 3.5). Forged senders never do.
+    /// TCP: whether the client has sent the third segment of the handshake (RFC 9293 section 3.5).
     var isConfirmed: Bool { flags.forward & ConnectionFlags.ack != 0 }
 
     /// TCP: whether both sides sent a FIN.
@@ -219,14 +219,14 @@ public struct ConnectionLife: Sendable {
 
     /// Notes a packet, or the flags of several.
     mutating func note(_ flags: UInt8, isReturn: Bool, now: UInt64) {
-        // Servers repeat their answer to a SYN with a forged source: that must not keep the connection alive.
-        let isRepeated = isReturn && isAnswered && phase == .opening
-        if now >= used, !isRepeated { (used, isReportedByOtherHost) = (now, false) }
+        if now >= used { (used, isReportedByOtherHost) = (now, false) }
         if isReturn {
             isAnswered = true
             self.flags.back |= flags
             if ipProtocol != IPProtocol.tcp { self.flags.forward &= ~ConnectionFlags.blocked }
         } else {
+            // The server's answer may have passed another host, which has lost it or has yet to report it.
+            if ipProtocol == IPProtocol.tcp, !isConfirmed, flags & 0x16 == ConnectionFlags.ack { isAnswered = true }
             // A single datagram that is let through clears the flag.
             let isLetThrough = flags & ConnectionFlags.blocked == 0 && ipProtocol != IPProtocol.tcp
             self.flags.forward = isLetThrough ? flags : self.flags.forward | flags

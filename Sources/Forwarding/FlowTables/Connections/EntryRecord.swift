@@ -37,6 +37,9 @@ package struct EntryRecord: Equatable, Sendable {
         (self.host, self.charged, self.path) = (host, charged, path)
     }
 
+    /// Whether it only says whose connection a server's zone has accepted. Its key is the server's port and the delivered tuple.
+    package var isClaim: Bool { label.isReservation && server.bits == 0 && path.bytes.isEmpty }
+
     /// Whether the connection is alive, and rows don't own it.
     package var isOwnedByEntry: Bool { !phase.hasEnded && !label.isReservation }
 }

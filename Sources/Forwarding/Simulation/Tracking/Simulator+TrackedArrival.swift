@@ -109,9 +109,18 @@ extension Simulator {
         }
         // A server's entry is as good: both ends have one if each of them once took the other for the client.
         guard match.label.isClient == match.isReply else { return drop(.filtered, at: port.value) }
+        if !match.label.isClient {
+            // The port's last host may have relayed a request, which doesn't tell whose connection it is.
+            for field in [FlowField.sourcePort, .destinationPort] { verdict.mask.include(field) }
+            verdict.mask.includeSource(prefix: 128)
+            verdict.mask.includeDestination(prefix: 128)
+            if state.hasRivalRecords(of: key.tuple.reversed, sentBy: fabric.trackingID(of: port)) {
+                return refuse(.notCaughtUp)
+            }
+        }
         emit(.local(port))
         if let copies { add(copies) }
-        verdict.tracking = Tracking(isPermanent: !isShared && copies == nil)
+        verdict.tracking = Tracking(isPermanent: !isShared && copies == nil && match.label.isClient)
     }
 
     /// A client may use one source port toward two owners, such as two hosts' published ports. Only the server's zone can notice

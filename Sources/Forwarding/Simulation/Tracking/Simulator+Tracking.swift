@@ -50,7 +50,9 @@ extension Simulator {
     private mutating func simulateTracked(_ packet: borrowing SimulatedPacket, at port: PortIndex, _ zone: UInt16) {
         if packet.key.trackingPass == nil {
             simulateFirstPass(packet, at: port, zone)
-        } else if packet.key.trackingMatch == nil, state.isRestoring(portRecords[Int(port.value)].tunnelKey) {
+        } else if packet.key.trackingMatch == nil || packet.key.isSYN,
+            state.isRestoring(portRecords[Int(port.value)].tunnelKey)
+        {
             walk(packet, at: port)
             // Known connections with SNAT have nothing to wait for.
             if verdict.translations.allSatisfy({ $0.keepsSource || $0.isNew }) { awaitRestore(of: port) }

@@ -84,6 +84,11 @@ extension Alarm {
             case .routes: ("further routes are ignored", "have the BGP peer announce fewer routes, or a default route")
             case .healths: ("further members count as healthy", "split the pool")
             case .flows: ("further packets are forwarded slowly, one by one", flood)
+            case .neighborQueries:
+                (
+                    "packets to further unknown neighbors are dropped",
+                    "find the source of the address scan with selvage observe"
+                )
             case .sourcePorts: ("new connections are refused", "give the SNAT rule more addresses or ports")
             }
         self.init(
