@@ -12,8 +12,9 @@ CI_SEEDS = os.environ.get("FAULT_SEEDS", os.environ.get("MISHAPS", "2 5 17")).sp
 LONG_SEEDS = [17984381640005, *range(SEED, SEED + 24)]
 
 
+# Nodes that restart keep two CPUs busy. Beside another test, their tunnels would flap.
 @mark.mishaps
-@mark.heavy
+@mark.alone
 @mark.needs("namespaces")
 @scripts(
     *(case("Mishaps/mishaps.py", seed, name=seed) for seed in CI_SEEDS),
