@@ -63,10 +63,21 @@ extension ConnectionCollector {
         }
     }
 
-    /// Fragments bypass the zones. A server's entry that stayed unanswered would expire long before its connection's rows.
+    /// Removes a server's entry that names an earlier owner. The record tells the phase of its successor, which a request doesn't.
+    func replaceServerEntry(_ request: ConnectionTuple, in zone: UInt16, now: UInt64) {
+        tracker.find(request, in: zone, now: now).map(tracker.remove)
+        guard let server = view.withLock({ view in view.port(zone).map(view.fabric.trackingID(of:)) }),
+            var record = state.liveRecord(of: request.reversed, sentBy: server), record.value.server == server,
+            record.value.phase == .answered
+        else { return }
+        record.used = now
+        tracker.add(DatapathConnection(server: record, in: zone), now: now)
+    }
+
+    /// Fragments bypass the zones. A server's entry that stayed unanswered would free a translated tuple long before its rows do.
     func noteFragmentedReply(_ tuple: ConnectionTuple, in zone: UInt16, now: UInt64) {
         guard var entry = tracker.find(tuple, in: zone, now: now), !entry.label.isClient, entry.phase == .unanswered,
-            entry.tuple != tuple
+            entry.tuple != tuple, entry.label.peer != 0
         else { return }
         // An update changes only the phase of TCP.
         tracker.remove(entry)

@@ -45,6 +45,12 @@ extension PacketThread {
             if let zone = epoch.tracking.zones[epoch.fabric.tag(port)], key.ipProtocol == IPProtocol.udp,
                 !isArrival(key)
             {
+                // The closed zone may be about to get this datagram's entry.
+                if simulator.verdict.beginsConnection, state.isRestoring(epoch.fabric.ports[Int(port.value)].tunnelKey),
+                    holdsForRestore(packet, of: port)
+                {
+                    return false
+                }
                 collector?.noteFragmentedReply(key.tuple, in: zone, now: now)
             }
         }
@@ -144,8 +150,11 @@ extension PacketThread {
     func releaseRestored(_ tags: Set<Tag>, _ thread: any DatapathThread) {
         if awaitingRestore.count == 0 { return }
         for packet in awaitingRestore.take(now: now, isHere: tags.contains) {
-            guard let pass = packet.key.trackingPass, epoch.tracking.ports[pass.zone] != nil else { continue }
-            thread.execute([.track(.lookUp(pass))], on: packet)
+            guard let pass = packet.key.trackingPass else {
+                packet.parsed { receive($0, .again(since: now, times: 0), thread) }
+                continue
+            }
+            if epoch.tracking.ports[pass.zone] != nil { thread.execute([.track(.lookUp(pass))], on: packet) }
         }
     }
 
@@ -271,7 +280,7 @@ extension PacketThread {
         case .awaitRestore(let port): return !holdsForRestore(packet, of: port)
         case .removeServerEntry:
             guard let zone = packet.key.trackingPass?.zone else { break }
-            collector.tracker.find(packet.key.tuple, in: zone, now: now).map(collector.tracker.remove)
+            collector.replaceServerEntry(packet.key.tuple, in: zone, now: now)
         case .changeSourcePort(let server, .reserved):
             if reopensByRows(packet, to: server, thread) { return false }
             simulator.refuse(.portsExhausted)
