@@ -227,6 +227,10 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
             decide(packet, at: port, attempt, thread)
             return
         }
+        // After a hand-over, a request seems to collide until its record is merged. That has left ahead of it.
+        if packet.key.trackingPass?.kind == .reserved, packet.key.trackingMatch?.label.isReservation == false {
+            _ = receivesRows()
+        }
         counters.simulated &+= 1
         simulator.simulateArrival(
             SimulatedPacket(

@@ -205,7 +205,9 @@ extension PacketThread {
         if times == 0 { counters.held &+= 1 }
         stateQueryQueue.hold(held)
         if !isAsked, !keys.isEmpty {
-            epoch.replication?.want(keys, Set(missed.map(\.tag)), from: epoch.allPeers, now: now)
+            // A later fragment may have overtaken its first, so it keeps waiting when all hosts have replied.
+            let tags = packet.key.ipFragment == FragmentKind.later ? [] : Set(missed.map(\.tag))
+            epoch.replication?.want(keys, tags, from: epoch.allPeers, now: now)
         }
         return true
     }

@@ -151,7 +151,9 @@ extension PacketThread {
         if awaitingRestore.count == 0 { return }
         for packet in awaitingRestore.take(now: now, isHere: tags.contains) {
             guard let pass = packet.key.trackingPass else {
-                packet.parsed { receive($0, .again(since: now, times: 0), thread) }
+                if case .exterior(let port)? = epoch.ingress(packet.key.inPort) {
+                    decide(kept: packet, at: port, .again(since: now, times: 0), thread)
+                }
                 continue
             }
             if epoch.tracking.ports[pass.zone] != nil { thread.execute([.track(.lookUp(pass))], on: packet) }
