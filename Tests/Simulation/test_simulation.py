@@ -14,7 +14,7 @@ ALL_RUNS = {"raft": SEEDS, "flows": FLOW_SEEDS, "keys": SEEDS, "tracking": by_de
 MUTANT_RUNS = {"raft": 20_000, "flows": 1000, "keys": 1000, "tracking": 100}
 
 # Known defects. `--tracking --replay SEED` shows each.
-FAILING_TRACKING_SEEDS = [12236]
+FAILING_TRACKING_SEEDS = []
 
 
 def simulate(model, *options):

@@ -167,6 +167,5 @@ package final class Epoch: Sendable {
     }
     func hasOtherPorts(than other: Epoch) -> Bool { bound != other.bound || tracking.zones != other.tracking.zones }
     var hasPeers: Bool { !peersByName.isEmpty }
-    var allPeers: [PeerID] { Array(peersByName.values) }
     func peer(of host: HostIndex) -> PeerID? { peers[host] }
 }

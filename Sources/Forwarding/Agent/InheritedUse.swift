@@ -28,10 +28,7 @@ struct InheritedUse {
         let last = answers.reduce(flow.statistics.usedNanoseconds) { max($0, $1.usedNanoseconds) }
         guard last > 0 else { return false }
         // The flow may have waited for the other hosts' tables while its workload was replaced.
-        let rows =
-            verdict.translations.map(PathRow.translation)
-            + verdict.connections.map { .connection($0.tuple, zone: $0.zone) }
-        if rows.contains(where: { state.hasEnded($0, used: last, now: now) }) { return false }
+        if verdict.pathRows.contains(where: { state.hasEnded($0, used: last, now: now) }) { return false }
         let flags = answers.reduce(flow.statistics.tcpFlags) { $0 | $1.tcpFlags }
         let zones = verdict.connections.filter(\.isNew).map(\.zone) + verdict.translations.filter(\.isNew).map(\.zone)
         return zones.allSatisfy { zone in

@@ -290,8 +290,9 @@ extension PacketThread {
                     if decision.flow.id == id {
                         install(decision, thread)
                         startCounting(id, at: old.statistics)
-                        // A FIN in its counters doesn't belong to a connection that has begun since.
-                        if isKnown { stateful[id]?.made = inheritedAt }
+                        // A FIN in its counters doesn't belong to a connection that has begun since its last packet.
+                        let hasEnd = old.statistics.tcpFlags & (TCPFlags.fin | TCPFlags.rst) != 0
+                        if isKnown { stateful[id]?.made = hasEnd ? old.statistics.usedNanoseconds : inheritedAt }
                         continue
                     }
                 }

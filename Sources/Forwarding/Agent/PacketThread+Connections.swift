@@ -39,9 +39,9 @@ struct StatefulFlow {
     }
 
     /// Whether outdated counters still show that this side takes part in the present TCP connection. That completes the handshake
-    /// of a row that was replaced. Not with a FIN or a reset: it may be the present connection's, which would stay open for hours.
+    /// of a row that was replaced. Their FIN may be the earlier connection's, so it counts for nothing.
     func showsAcknowledgement(_ statistics: FlowStatistics, _ state: StateTable) -> Bool {
-        guard statistics.tcpFlags & (TCPFlags.ack | TCPFlags.rst | TCPFlags.fin) == TCPFlags.ack else { return false }
+        guard statistics.tcpFlags & (TCPFlags.ack | TCPFlags.rst) == TCPFlags.ack else { return false }
         let lives = uses.compactMap { state.life(of: $0) } + translations.compactMap { state.life(of: $0) }
         return lives.allSatisfy { $0.created <= statistics.usedNanoseconds && $0.phase != .closed }
     }

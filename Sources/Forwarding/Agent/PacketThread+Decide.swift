@@ -44,9 +44,10 @@ extension PacketThread {
         }
         reservedLabel = nil
         defer { if !simulator.takenPorts.isEmpty { simulator.takenPorts = [] } }
-        guard consultTracker(packet, at: port, attempt, thread) else { return true }
+        let isMoving = !simulator.verdict.missed.isEmpty && awaitsFormerOwner(packet, at: port, attempt)
+        guard isMoving || consultTracker(packet, at: port, attempt, thread) else { return true }
         if !simulator.verdict.missed.isEmpty { refuseIfEnded(packet, at: port, thread) }
-        let need = consultOwner(packet, at: port, attempt)
+        let need = isMoving ? .handOver : consultOwner(packet, at: port, attempt)
         doubtNewTranslations()
         // Learn nothing from such a packet yet: it may be part of a connection that another host knows.
         if need != .nothing || picksUp(packet.key) || mayRepeatConnection || answersUnknownSYN(packet.key)

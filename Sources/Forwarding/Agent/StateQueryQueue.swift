@@ -3,6 +3,7 @@ import Datapath
 import Fabric
 import FlowState
 import FlowTables
+import Gossip
 import Simulation
 import Wire
 
@@ -41,6 +42,11 @@ struct StateQueryQueue {
 
     func hasRoom(for port: Tag) -> Bool {
         held.count < AgentLimits.heldPerThread && ofPort[port, default: 0] < AgentLimits.heldPerPort
+    }
+
+    /// A fragment whose first one is lost waits for the whole time, so such fragments get only half of the places.
+    func hasRoomForFragment(at port: Tag) -> Bool {
+        held.count < AgentLimits.heldPerThread / 2 && ofPort[port, default: 0] < AgentLimits.heldPerPort / 2
     }
 
     mutating func hold(_ packet: HeldPacket) {
@@ -168,6 +174,7 @@ extension PacketThread {
         guard isFragment || epoch.replication != nil && epoch.hasPeers, simulator.verdict.wait == nil else {
             return false
         }
+        if isFragment, !stateQueryQueue.hasRoomForFragment(at: port) { return false }
         let isAdmitted =
             asksAgain
             ? stateQueryQueue.hasRoom(for: port) : stateQueryQueue.admits(simulator.verdict.missed, at: port, now: now)
@@ -191,7 +198,8 @@ extension PacketThread {
             case .connection(let tuple, let zone): keys += FlowReplication.key(ofConnection: tuple, zone: zone)
             case .translation(let tuple, let zone): keys += FlowReplication.key(ofTranslation: tuple, zone: zone)
             case .entry(let query):
-                keys += FlowReplication.key(of: query)
+                // First, so that the reply has the rows of a hand-over.
+                keys = FlowReplication.key(of: query) + keys
                 isError = query.tuple.ipProtocol != packet.key.ipProtocol
             case .fragment: break
             }
@@ -207,9 +215,17 @@ extension PacketThread {
         if !isAsked, !keys.isEmpty {
             // A later fragment may have overtaken its first, so it keeps waiting when all hosts have replied.
             let tags = packet.key.ipFragment == FragmentKind.later ? [] : Set(missed.map(\.tag))
-            epoch.replication?.want(keys, tags, from: epoch.allPeers, now: now)
+            epoch.replication?.want(keys, tags, from: reachablePeers, now: now)
         }
         return true
+    }
+
+    /// Tunnel probes notice a failed host seconds before replication does.
+    private var reachablePeers: [PeerID] {
+        let hosts = epoch.fabric.hosts
+        return hosts.indices.filter { state.canReach(hosts[$0].tag) }.compactMap {
+            epoch.peer(of: HostIndex(Int32($0)))
+        }
     }
 
     /// Decides packets that were held.

@@ -32,6 +32,24 @@ extension Fabric {
         return record.isOutside ? record.tag : Tag(bits: mix(UInt64(record.tunnelKey), 0x7ac4_1d00_0000_0047))
     }
 
+    /// The port with a ``trackingID(of:)``. Searches all ports.
+    package func trackedPort(withID id: Tag) -> PortIndex? {
+        ports.indices.lazy.map { PortIndex(Int32($0)) }.first { trackingID(of: $0) == id }
+    }
+
+    /// The ports that a port's clients fail over to: the others of its Ethernet segment, or its router's other bound ports.
+    package func failoverPeers(of index: PortIndex) -> [PortIndex] {
+        let record = ports[Int(index.value)]
+        let candidates =
+            record.isRouter && !record.isOutside
+            ? tables.portsOfRouter[Int(record.device)] : record.isInSegment ? tables.segments.members[index.value] : nil
+        return (candidates ?? []).filter { other in
+            let peer = ports[Int(other)]
+            return other != index.value && (peer.attachment == .local || peer.attachment == .remote)
+                && !peer.isOutside && !peer.isDaemon && !peer.isMonitor
+        }.map { PortIndex($0) }
+    }
+
     /// Stands for all tagged VLANs in ``arrivals``.
     package static let anyTag: UInt16 = 0xffff
 

@@ -16,14 +16,27 @@ extension EntryKey: LearnedKey {
     var family: AddressFamily { tuple.family }
     var tag: Tag { .entry(tuple, sentBy: owner) }
     func port(_ value: EntryRecord) -> Tag { value.charged.tenant }
-    func tags(_ value: EntryRecord) -> [Tag] { [tag, .entry(value.delivered.reversed, sentBy: value.server)] }
+    func tags(_ value: EntryRecord) -> [Tag] {
+        [tag, .entry(value.delivered.reversed, sentBy: value.server), .records(of: owner)]
+    }
 
     func secondaryKeys(_ value: EntryRecord) -> [UInt64] {
         if value.phase.hasEnded { return [] }
-        return [
+        var keys = [
             Tag.entry(value.delivered.reversed, sentBy: value.server).bits,
             Self.secondaryKey(ofReplies: value.translated.reversed, to: owner),
         ]
+        for row in value.path.rows(after: tuple) {
+            let request = Self.secondaryKey(of: row.tuple, in: row.zone)
+            if !keys.contains(request) { keys.append(request) }
+            if case .translation(let use) = row { keys.append(Self.secondaryKey(of: use.reply, in: use.zone)) }
+        }
+        return keys
+    }
+
+    /// Finds a connection whose client has moved to another port: by its requests, or by replies that a router translates.
+    static func secondaryKey(of tuple: ConnectionTuple, in device: Tag) -> UInt64 {
+        Tag.entry(tuple, sentBy: device).bits
     }
 
     static func secondaryKey(ofReplies tuple: ConnectionTuple, to owner: Tag) -> UInt64 {
@@ -122,6 +135,8 @@ final class EntryCounts: Sendable {
         var totals = (connections: 0, translations: 0)
         /// By ``RedirectedCounts/key(_:_:_:_:)``.
         var redirected: [UInt64: Int] = [:]
+        /// Live records by owner, reservations included.
+        var owned: [Tag: Int] = [:]
     }
 
     private let state = Mutex(State())
@@ -129,9 +144,10 @@ final class EntryCounts: Sendable {
     func setLocalHost(_ host: Tag) { state.withLock { $0.localHost = host } }
 
     func change(_ key: EntryKey, _ record: EntryRecord?, by change: Int) {
-        guard let record, record.isOwnedByEntry else { return }
-        let rows = record.path.rows(after: key.tuple)
+        guard let record, !record.phase.hasEnded, !record.isClaim else { return }
+        let rows = record.isOwnedByEntry ? record.path.rows(after: key.tuple) : []
         state.withLock { state in
+            state.owned.add(change, to: key.owner)
             for row in rows {
                 var key = Key(host: record.host, isTranslation: false, tenant: record.charged.tenant)
                 if case .translation(let use) = row {
@@ -151,6 +167,8 @@ final class EntryCounts: Sendable {
     }
 
     var totals: (connections: Int, translations: Int) { state.withLock { $0.totals } }
+
+    func hasRecords(of owner: Tag) -> Bool { state.withLock { $0.owned[owner] != nil } }
 
     func redirected(to server: UInt64) -> Int { state.withLock { $0.redirected[server] ?? 0 } }
 

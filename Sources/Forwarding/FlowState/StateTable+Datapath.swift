@@ -91,6 +91,17 @@ extension StateTable {
         return row.map(StoredRecord.init)
     }
 
+    /// The live record of a connection whose packets reach a device with this tuple.
+    package func liveRecord(of tuple: ConnectionTuple, in device: Tag) -> StoredRecord? {
+        entries.entry(secondaryKey: EntryKey.secondaryKey(of: tuple, in: device)).map(StoredRecord.init)
+    }
+
+    package func owner(of tuple: ConnectionTuple, in device: Tag) -> Tag? {
+        liveRecord(of: tuple, in: device)?.key.owner
+    }
+
+    package func hasRecords(of owner: Tag) -> Bool { entryCounts.hasRecords(of: owner) }
+
     package func records(where isMeant: (EntryKey, EntryRecord) -> Bool) -> [StoredRecord] {
         var records: [StoredRecord] = []
         entries.visit { row in

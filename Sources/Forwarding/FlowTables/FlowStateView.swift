@@ -49,6 +49,10 @@ package protocol FlowStateView: AnyObject, Sendable {
     func record(of tuple: ConnectionTuple, sentBy port: Tag) -> (key: EntryKey, value: EntryRecord)?
     /// Whether there are several such records: the connections have collided, and one has yet to get another source port.
     func hasRivalRecords(of tuple: ConnectionTuple, sentBy port: Tag) -> Bool
+    /// The port that owns the live record of a connection whose packets reach a device with this tuple.
+    func owner(of tuple: ConnectionTuple, in device: Tag) -> Tag?
+    /// Whether a port owns any live record. Verdicts that depend on it have ``Tag/records(of:)``.
+    func hasRecords(of owner: Tag) -> Bool
     /// Whether the zone of the port with this tunnel key is closed until it is restored. Verdicts that depend on it have the
     /// port's tag.
     func isRestoring(_ port: UInt32) -> Bool
@@ -84,6 +88,8 @@ extension FlowStateView {
     package func isStopped(_ host: Tag) -> Bool { false }
     package func record(of tuple: ConnectionTuple, sentBy port: Tag) -> (key: EntryKey, value: EntryRecord)? { nil }
     package func hasRivalRecords(of tuple: ConnectionTuple, sentBy port: Tag) -> Bool { false }
+    package func owner(of tuple: ConnectionTuple, in device: Tag) -> Tag? { nil }
+    package func hasRecords(of owner: Tag) -> Bool { false }
     package func isRestoring(_ port: UInt32) -> Bool { false }
     package func isCounted(_ tenant: Tag) -> Bool { false }
     package func hasRoomForEntries(of tenant: Tag) -> Bool { true }

@@ -20,6 +20,14 @@ import Wire
         .init(packet: OwnedPacket(bytes: []), port: port, missed: [missed(number)], until: until)
     }
 
+    @Test func `stray fragments leave room for other packets`() {
+        var queue = StateQueryQueue()
+        for number in 0..<UInt16(AgentLimits.heldPerPort) where queue.hasRoomForFragment(at: port) {
+            queue.hold(packet(number, until: 100))
+        }
+        #expect(queue.count > 0 && queue.hasRoom(for: port))
+    }
+
     @Test func `an ICMP error waits for all hosts, whatever the first one sends`() {
         var queue = StateQueryQueue()
         var error = packet(1, until: 100)

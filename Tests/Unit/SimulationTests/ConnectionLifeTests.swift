@@ -76,6 +76,14 @@ import Wire
         #expect(before != nil && after == nil)
     }
 
+    @Test func `a forged handshake with a silent address stays half-open`() {
+        var table = ConnectionTable(seed: 3, limit: 10)
+        for flags in [TCPFlags.syn, TCPFlags.ack] { table.note(tuple, zone: zone, flags: flags, now: start) }
+        withKnownIssue("rows can't tell it from a handshake whose SYN-ACK has passed another host") {
+            #expect(table.record(tuple, zone: zone)?.life.phase == .opening)
+        }
+    }
+
     @Test(arguments: recordings)
     func `a translated connection lives as long, and another host that hears of it agrees`(recording: Recording) throws
     {

@@ -16,7 +16,7 @@ extension ConnectionCollector {
     /// Rows learn of their own flows' packets within this time.
     private static let rowLagNanoseconds: UInt64 = 5_000_000_000
 
-    /// In one batch. Keeps a SYN flood from delaying a barrier or the node's stop.
+    /// In one batch, for records and for claims. Keeps a SYN flood from delaying a barrier or the node's stop.
     private static let maxHalfOpen = 16_384
 
     func lifetime(of entry: DatapathConnection, for owner: ConnectionOwner) -> UInt64 {
@@ -61,6 +61,7 @@ extension ConnectionCollector {
             if let known = state.record(key) { end(known, &batch) }
             return
         }
+        if isTakenOver(entry, key, view) { return handOver(entry, &batch) }
         if entry.phase.isHalfOpen {
             batch.halfOpen += 1
             if batch.halfOpen > Self.maxHalfOpen { return }
@@ -91,13 +92,20 @@ extension ConnectionCollector {
         batch.news.formUnion(state.publish(key, record, used: entry.used, after: rival, newEntries: &batch.entries))
     }
 
+    /// Whether another host has handed an entry's connection to rows, while this one didn't reply.
+    private func isTakenOver(_ entry: DatapathConnection, _ key: EntryKey, _ view: View) -> Bool {
+        guard !entry.label.isReservation, let known = state.record(key)?.value else { return false }
+        return known.label.isReservation && !known.isClaim && !known.phase.hasEnded && known.host != view.host
+            && known.translated == entry.translated
+    }
+
     /// Records a server's entry that is about to be lost, if it has no reply yet. The owners of such a connection and of one
     /// that collided with it have equal records, so only this entry tells which has the tuple.
     func publishClaim(_ entry: DatapathConnection, _ batch: inout Batch) {
         guard batch.view.scope.hasRecords, !entry.phase.isAnswered, !entry.label.isDNS, entry.label.peer != 0,
-            batch.halfOpen < Self.maxHalfOpen, let port = batch.view.port(entry.zone)
+            batch.claims < Self.maxHalfOpen, let port = batch.view.port(entry.zone)
         else { return }
-        batch.halfOpen += 1
+        batch.claims += 1
         let owner = batch.view.fabric.owner(of: port)
         let claim = EntryRecord(
             translated: entry.tuple, label: TrackingLabel(isClient: true, peer: TrackingLabel.reservationPeer),
@@ -252,8 +260,12 @@ extension ConnectionCollector {
                 guard let entry = tracker.find(hint.tuple, in: zone, now: now), entry.label.isClient,
                     !entry.phase.hasEnded
                 else { continue }
-                found.append(EntryKey(owner: batch.view.fabric.trackingID(of: port), entry.tuple))
-                if query.handsOver, !entry.label.isReservation {
+                let key = EntryKey(owner: batch.view.fabric.trackingID(of: port), entry.tuple)
+                found.append(key)
+                let hasClientMoved =
+                    key.tuple == query.tuple && key.owner != query.sender
+                    && !batch.view.fabric.ports[Int(port.value)].isOutside
+                if query.handsOver || hasClientMoved, !entry.label.isReservation {
                     handOver(entry, &batch)
                 } else {
                     publish(entry, &batch)

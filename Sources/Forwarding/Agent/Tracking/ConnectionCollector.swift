@@ -97,6 +97,7 @@ package final class ConnectionCollector: Sendable {
         /// Hosts that must get the new rows ahead of the next packet.
         var urgent: [PeerID] = []
         var halfOpen = 0
+        var claims = 0
     }
 
     let tracker: any ConnectionTracker

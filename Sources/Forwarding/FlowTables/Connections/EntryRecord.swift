@@ -114,6 +114,11 @@ extension ByteReader {
 }
 
 extension Tag {
+    /// All records that a port owns.
+    ///
+    /// - Parameter owner: by ``Fabric/trackingID(of:)``.
+    package static func records(of owner: Tag) -> Tag { Tag(bits: mix(owner.bits, 0x7ec0_4d50_0000_0049)) }
+
     /// The record of the connection to which a port's packets with this tuple belong, in either role.
     ///
     /// - Parameter port: by ``Fabric/trackingID(of:)``.

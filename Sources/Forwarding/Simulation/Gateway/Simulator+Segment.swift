@@ -75,7 +75,8 @@ extension Simulator {
         }
         // When a port has moved, its previous host still accepts a machine's frames for a moment. Frames from outside also reach
         // the new host, so drop them.
-        guard port.attachment == .local, carries(index, port) else {
+        // An entry's record needs its path even then.
+        guard assumed?.translated != nil || port.attachment == .local && carries(index, port) else {
             drop(.standby, at: index)
             return true
         }

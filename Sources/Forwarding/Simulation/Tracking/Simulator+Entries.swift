@@ -32,7 +32,7 @@ extension Simulator {
             walk(request, at: port)
             guard isKnownConnection, let delivery = soleDelivery else { return .blocked }
             return .delivered(
-                EntryPath(server: delivery.port, delivered: delivery.key.tuple, rows: pathRows))
+                EntryPath(server: delivery.port, delivered: delivery.key.tuple, rows: verdict.pathRows))
         }
         let found = walk(
             request, at: port, assuming: Assumption(role: .request, target: label.target, translated: translated))
@@ -41,7 +41,7 @@ extension Simulator {
         let now = clientCommit(to: delivery, in: 0)?.label
         guard now?.target == label.target else { return .retargeted(nil) }
         let path = EntryPath(
-            server: delivery.port, delivered: delivery.key.tuple, rows: pathRows)
+            server: delivery.port, delivered: delivery.key.tuple, rows: verdict.pathRows)
         if found.isServerRemoved { return .retargeted(path) }
         return now?.peer == label.peer ? .delivered(path) : .blocked
     }
@@ -92,6 +92,9 @@ extension Simulator {
             // The client is behind a router's port, and has never been sent a packet.
             hints.append(EntryQuery.Hint(port: portRecords[Int(wait.port.value)].tunnelKey, key.tuple))
         }
+        for peer in fabric.failoverPeers(of: port) {
+            hints.append(EntryQuery.Hint(port: portRecords[Int(peer.value)].tunnelKey, sent.tuple))
+        }
         let tenant = fabric.path(port).device.tenant
         for router in fabric.topology.outsideRouters where router.path.tenant == tenant {
             hints.append(EntryQuery.Hint(port: router.outsideKey, sent.tuple))
@@ -130,5 +133,12 @@ extension Simulator {
         }
         walk(SimulatedPacket(origin.request), at: origin.port)
         return isKnownConnection ? origin.port : nil
+    }
+}
+
+extension Verdict {
+    /// The rows that a request has read or would begin.
+    package var pathRows: [PathRow] {
+        translations.map(PathRow.translation) + connections.map { .connection($0.tuple, zone: $0.zone) }
     }
 }

@@ -193,7 +193,9 @@ extension Simulator {
         var found = verdict
         let isKnown = isKnownConnection && verdict.translations.allSatisfy { $0.original == $0.reply.reversed }
         var isAllowed = isKnown
-        if !isKnown, reply.ipProtocol == IPProtocol.udp, let peer = soleDelivery {
+        if !isKnown, let router = routerOfMovedReply(reply.tuple, to: port) {
+            found.missed = [.translation(reply.tuple, zone: router)]
+        } else if !isKnown, reply.ipProtocol == IPProtocol.udp, let peer = soleDelivery {
             walk(SimulatedPacket(peer.key.reply), at: peer.port)
             found.tags += verdict.tags
             let back = soleDelivery

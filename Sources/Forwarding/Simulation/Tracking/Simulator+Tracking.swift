@@ -161,6 +161,7 @@ extension Simulator {
         if let obstacle = zoneObstacle(at: delivery.port) { return obstacle }
         var tracking = Tracking(role: found.role, needsRecord: found.needsRecord, isWide: isSenderBusy)
         var kind = TunnelKeys.Tracked.reply
+        var mayMeetMovedConnections = false
         if found.role == .reply {
             // The owner's host makes the other copies: see `copyAfterNAT`.
             verdict.copies.removeSubrange((found.copiesBeforeNAT ?? verdict.copies.count)...)
@@ -171,10 +172,11 @@ extension Simulator {
                 guard (label.peer, label.target) == (commit.label.peer, commit.label.target) else {
                     return .otherTarget
                 }
-            } else if let obstacle = roundTripObstacle(from: port, delivery, commit) {
-                return obstacle
-            } else if !admitsEntry(of: fabric.owner(of: port, serving: delivery.port), &tracking) {
-                return nil
+            } else {
+                if let obstacle = roundTripObstacle(from: port, delivery, commit) { return obstacle }
+                if meetsMovedConnection(at: port) { return .otherOwner }
+                guard admitsEntry(of: fabric.owner(of: port, serving: delivery.port), &tracking) else { return nil }
+                mayMeetMovedConnections = failoverPeersHaveRecords(of: port)
             }
             (tracking.atSender, kind) = (.commit(commit), requestKind(from: port, delivery))
         }
@@ -187,7 +189,7 @@ extension Simulator {
         }
         if isLogged || !isSenderBusy && found.role == .opening { verdict.mask.include(.destinationPort) }
         if isLogged { verdict.mask.include(.sourcePort) }
-        let isDecidedByNode = found.isBalancedByNode || isLogged || tracking.needsRecord
+        let isDecidedByNode = found.isBalancedByNode || isLogged || tracking.needsRecord || mayMeetMovedConnections
         if found.role == .opening && isDecidedByNode || committedTarget != nil { verdict.isCacheable = false }
         verdict.learned.removeAll(where: \.isOfConnection)
         if found.target == nil { verdict.learned += verdict.translations.compactMap(\.balance).map(Learned.balance) }
@@ -332,14 +334,6 @@ extension Simulator {
     private var isGeneral: Bool {
         mutating get {
             verdict.isCacheable && verdict.wait == nil && verdict.connectionTags.isEmpty && verdict.packets.isEmpty
-        }
-    }
-
-    /// The rows that the last simulated request has read or would begin.
-    var pathRows: [PathRow] {
-        mutating get {
-            verdict.translations.map(PathRow.translation)
-                + verdict.connections.map { .connection($0.tuple, zone: $0.zone) }
         }
     }
 

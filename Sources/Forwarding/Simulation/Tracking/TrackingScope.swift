@@ -76,6 +76,7 @@ package enum TrackingObstacle: String, Sendable {
     case mayBeReply = "it could be the reply to a translated connection"
     case floatingOwner = "it goes from outside to the private address of a floating IP"
     case otherTarget = "its server has changed"
+    case otherOwner = "a connection with the same ports came in by another port"
     case severalTranslations = "more than one router applies NAT to it"
     case asymmetric = "its replies take another path, or meet other stateful rules"
     case undelivered = "it isn't delivered to exactly one port"

@@ -1,0 +1,63 @@
+// SPDX-License-Identifier: Apache-2.0
+import Datapath
+import Fabric
+import FlowState
+import FlowTables
+import Simulation
+import Wire
+
+/// Connections whose client has moved to another port. Rows serve any port, so the entry at the old port hands its connection to
+/// them. If that entry's host doesn't, the new port's host makes the rows from the record.
+extension PacketThread {
+    /// Returns whether the last simulated packet must wait for the old port's host. The verdict then has the query.
+    func awaitsFormerOwner(_ packet: borrowing UpcallPacket, at port: PortIndex, _ attempt: Attempt) -> Bool {
+        guard let collector, let record = movedConnection(of: packet.key, at: port) else { return false }
+        let fabric = epoch.fabric
+        if let owner = fabric.trackedPort(withID: record.key.owner).map({ fabric.ports[Int($0.value)] }) {
+            let hint = EntryQuery.Hint(port: owner.tunnelKey, record.key.tuple)
+            let query = EntryQuery(record.key.tuple, sentBy: record.key.owner, handsOver: true, hints: [hint])
+            if owner.attachment == .local {
+                _ = collector.answer(query, now: now)
+            } else if owner.attachment == .remote, attempt != .last, case let host = fabric.hosts[Int(owner.host)].tag,
+                state.canReach(host), !state.isStopped(host)
+            {
+                simulator.noteMissing(.entry(query))
+                for row in record.rows { simulator.noteMissing(MissedState(row)) }
+                return true
+            }
+        }
+        collector.takeOver(record.key, now: now)
+        simulate(packet, at: port)
+        return false
+    }
+
+    /// The record of the last simulated packet's connection, if the entry of another port owns it.
+    private func movedConnection(of key: FlowKey, at port: PortIndex) -> StoredRecord? {
+        guard epoch.tracking.hasRecords, !key.isSYN, !epoch.fabric.ports[Int(port.value)].isOutside else { return nil }
+        for missed in simulator.verdict.missed {
+            let found: StoredRecord?
+            switch missed {
+            case .connection(let tuple, let zone), .translation(let tuple, let zone):
+                found = state.liveRecord(of: tuple, in: zone)
+            case .fragment, .entry: continue
+            }
+            guard let found, found.value.isOwnedByEntry, found.key.owner != epoch.fabric.trackingID(of: port) else {
+                continue
+            }
+            // Replies arrive without the entry's NAT.
+            if isArrival(key) ? found.value.translated == key.tuple.reversed : found.key.tuple == key.tuple {
+                return found
+            }
+        }
+        return nil
+    }
+}
+
+extension MissedState {
+    fileprivate init(_ row: PathRow) {
+        switch row {
+        case .connection(let tuple, let zone): self = .connection(tuple, zone: zone)
+        case .translation(let use): self = .translation(use.original, zone: use.zone)
+        }
+    }
+}

@@ -1,0 +1,44 @@
+// SPDX-License-Identifier: Apache-2.0
+import Fabric
+import FlowTables
+import Wire
+
+/// Clients that have moved to another port, as at the failover of an uplink or an L2 gateway. The new port's zone lacks their
+/// older connections, so it can neither translate these nor keep their servers and source ports apart from new ones.
+extension Simulator {
+    /// Whether the last simulated opening is translated, and shares a tuple with a connection that another port owns.
+    mutating func meetsMovedConnection(at port: PortIndex) -> Bool {
+        for use in verdict.translations {
+            if hasOtherOwner(use.original, in: use.zone, than: port) { return true }
+            if hasOtherOwner(use.reply, in: use.zone, than: port) { return true }
+        }
+        return false
+    }
+
+    /// The router that has to translate a reply for a client that has moved to a port. The last simulated packet is the request
+    /// as the server got it.
+    mutating func routerOfMovedReply(_ reply: ConnectionTuple, to port: PortIndex) -> Tag? {
+        var routers = verdict.translations.map(\.zone)
+        for case .translation(_, let zone) in verdict.missed { routers.append(zone) }
+        return routers.first { hasOtherOwner(reply, in: $0, than: port) }
+    }
+
+    private func hasOtherOwner(_ tuple: ConnectionTuple, in router: Tag, than port: PortIndex) -> Bool {
+        // Each host's published ports are a frontend of their own, which the server's zone arbitrates.
+        guard !fabric.ports[Int(port.value)].isOutside, let owner = state.owner(of: tuple, in: router) else {
+            return false
+        }
+        return owner != fabric.trackingID(of: port)
+    }
+
+    /// Whether the node has to compare each opening like the last simulated one with such connections.
+    mutating func failoverPeersHaveRecords(of port: PortIndex) -> Bool {
+        if verdict.translations.isEmpty { return false }
+        for peer in fabric.failoverPeers(of: port) {
+            let id = fabric.trackingID(of: peer)
+            if state.hasRecords(of: id) { return true }
+            verdict.tags.append(.records(of: id))
+        }
+        return false
+    }
+}

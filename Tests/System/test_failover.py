@@ -1,0 +1,230 @@
+"""Open connections continue when their client comes in by another port: a standby L2 gateway, an uplink, or any bridge port."""
+
+import select
+import socket
+from dataclasses import dataclass
+from itertools import count, product
+
+import hosts
+import pytest
+from cluster import SLOWNESS
+from harness.waiting import wait_until
+from lan import answers, sh, socket_at
+from pytest import mark
+from shop import TCP, UDP, VIP, VM, address, both, subnets, tenant
+
+pytestmark = mark.cluster
+SECOND_VIP = {4: "10.9.0.2", 6: "fd00:9::2"}
+PORT = 9000
+FAMILIES = {4: socket.AF_INET, 6: socket.AF_INET6}
+
+
+class Segment:
+    """The client's switch has a cable to n1 and one to n2."""
+
+    segment = {"segment": "wall"}
+
+    def __init__(self, lan, client, shop):
+        self.client = client
+        ports = {f"wall{n}": {"host": f"n{n}", "interface": "lan0", **self.segment} for n in (1, 2)}
+        shop["bridges"]["hall"] = {"subnet": subnets(3), "ports": ports}
+        shop["routers"]["gw"]["links"].append({"bridge": "hall"})
+        sh(client, f"""ip link add br0 up address 52:54:00:00:03:32 mtu 1450 type bridge
+            ip address add {address(3, 50)}/24 dev br0; ip address add {address(3, 50, 6)}/64 dev br0 nodad
+            ip link set eth1 master br0 mtu 1450; ip link set eth2 mtu 1450 {"master br0" if self.segment else ""}
+            ip route add default via {address(3, 1)}; ip route add default via {address(3, 1, 6)}""")
+
+    def set_first_cable(self, state):
+        sh(self.client, f"ip link set eth1 {state}")
+
+
+class Bond(Segment):
+    """The client uses one of two ordinary ports at a time, as an active-backup bond does."""
+
+    segment = {}
+
+    def set_first_cable(self, state):
+        old, new = ("eth2", "eth1") if state == "up" else ("eth1", "eth2")
+        sh(self.client, f"ip link set {old} nomaster; ip link set {new} master br0")
+
+
+class Uplinks:
+    """Both sides prefer the uplink on n1."""
+
+    def __init__(self, lan, client, shop):
+        self.lan, self.client, self.shop = lan, client, shop
+        router = shop["routers"]["gw"]
+        router["ports"], router["routes"] = {}, []
+        sh(client, f"ip address add {address(3, 50)} dev lo; ip address add {address(3, 50, 6)} dev lo")
+        for n in 1, 2:
+            own = [f"{address(10 + n, 1)}/24", f"{address(10 + n, 1, 6)}/64"]
+            router["ports"][f"up{n}"] = {"host": f"n{n}", "interface": "lan0", "address": own}
+            router["routes"] += [{"to": to, "via": address(10 + n, 2, f), "weight": n} for to, f in zip(subnets(3), FAMILIES)]
+            self.configure(n)
+
+    def configure(self, n):
+        sh(self.client, f"ip link set eth{n} up mtu 1450; sysctl -q net.ipv4.conf.all.rp_filter=0 net.ipv4.conf.eth{n}.rp_filter=0")
+        for family, length in (4, 24), (6, 64):
+            sh(self.client, f"""ip address replace {address(10 + n, 2, family)}/{length} dev eth{n} {"nodad" * (family == 6)}
+                ip route replace default via {address(10 + n, 1, family)} src {address(3, 50, family)} metric {n}""")
+
+    def set_first_cable(self, state):
+        if state == "up":
+            self.configure(1)
+        else:
+            sh(self.client, "ip link set eth1 down")
+        # A static route ignores the carrier, but not the failure of its port's host.
+        if "n1" in self.lan.processes:
+            for route in self.shop["routers"]["gw"]["routes"][:2]:
+                route["weight"] = 1 if state == "up" else 3
+            self.lan.apply({"tenants": {"shop": self.shop}})
+
+
+@dataclass
+class Connection:
+    client: socket.socket
+    server: socket.socket
+    # The client's address as the server sees it.
+    seen: tuple
+
+    def request(self):
+        self.client.send(b"?")
+        data, sender = self.server.recvfrom(9)
+        assert data == b"?" and sender in (None, self.seen)
+
+    def reply(self):
+        self.server.sendto(b"!", self.seen)
+        assert self.client.recv(9) == b"!"
+
+
+class Site:
+    """A client, and a pool of two servers on n3."""
+
+    def __init__(self, lan, kind):
+        lan.build(3)
+        self.lan, self.servers = lan, [VM(lan, f"server{n}", "n3", 2, 10 + n, security="web") for n in (1, 2)]
+        self.source_ports = count(20_000)
+        self.client = lan.places["client"] = hosts.Place()
+        for n in 1, 2:
+            self.client.cable(f"eth{n}", lan.places[f"n{n}"], "lan0")
+            sh(lan.places[f"n{n}"], "ip link set lan0 up")
+        shop = tenant(self.servers)
+        shop["securityGroups"]["web"]["in"] += both(port=PORT)
+        for vip in (*VIP.values(), *SECOND_VIP.values()):
+            shop["routers"]["gw"]["vips"] += both(address=vip, port=PORT, pool="www")
+        self.edge = kind(lan, self.client, shop)
+        lan.apply({"tenants": {"shop": shop}})
+        self.listeners = [self.listen(server.place, *key) for server in self.servers for key in product(FAMILIES, (TCP, UDP))]
+        self.await_path("n1")
+
+    def listen(self, place, family, protocol):
+        listener = socket_at(place, FAMILIES[family], protocol)
+        if family == 6:
+            listener.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
+        listener.settimeout(10 * SLOWNESS)
+        listener.bind(("", PORT))
+        if protocol == TCP:
+            listener.listen()
+        return listener
+
+    def await_path(self, host):
+        """Waits until the client's traffic passes a host, in both directions."""
+
+        def leaves_by_host():
+            sh(self.client, f"ping -c1 -W0.1 {address(2, 1)} || true")
+            return f"on host {host}, via tunnel" in self.lan.ask("n3", "trace", "server1", f"icmp to {address(3, 50)}")
+
+        wait_until(leaves_by_host, f"replies through {host}", 30 * SLOWNESS, pause=0.1)
+        for vip in VIP.values():
+            answers("server", self.client, vip, 8080)
+
+    def connect(self, destination, protocol, source_port=None):
+        client = socket_at(self.client, FAMILIES[6 if ":" in destination else 4], protocol)
+        client.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        client.settimeout(10 * SLOWNESS)
+        client.bind(("", source_port or next(self.source_ports)))
+        client.connect((destination, PORT))
+        if protocol == UDP:
+            client.send(b"?")
+        (listener,), _, _ = select.select(self.listeners, [], [], 10 * SLOWNESS)
+        server, seen = listener.accept() if protocol == TCP else (listener, listener.recvfrom(9)[1])
+        server.settimeout(10 * SLOWNESS)
+        connection = Connection(client, server, seen)
+        connection.reply()
+        return connection
+
+    def open_all_kinds(self, protocols=(TCP, UDP)):
+        destinations = [*VIP.values(), *self.servers[0].addresses.values()]
+        return [self.connect(destination, protocol) for destination in destinations for protocol in protocols for _ in range(3)]
+
+    def await_replication(self, connections):
+        def are_replicated():
+            for connection in connections:
+                connection.request()
+            listed = self.lan.ask("n2", "state", "--host", "n2", "-o", "wide")
+            return all(f":{connection.client.getsockname()[1]} " in listed for connection in connections)
+
+        wait_until(are_replicated, "the connections' records on n2", 20 * SLOWNESS, pause=0.2)
+
+
+def fail_over(site, crashes):
+    if crashes:
+        site.lan.kill("n1")
+        sh(site.lan.places["n1"], "ip link set eth0 down")
+    site.edge.set_first_cable("down")
+    site.await_path("n2")
+
+
+def fail_back(site, crashes):
+    if crashes:
+        sh(site.lan.places["n1"], "ip link set eth0 up")
+        site.lan.start("n1")
+    site.edge.set_first_cable("up")
+    site.await_path("n1")
+
+
+def exchange(connections):
+    for connection in connections:
+        connection.request()
+        connection.reply()
+
+
+@mark.parametrize(("kind", "crashes"), [
+    (Segment, False), (Uplinks, True),
+    *(pytest.param(*case, marks=mark.long) for case in [(Segment, True), (Uplinks, False), (Bond, False), (Bond, True)]),
+])
+def test_connections_follow_their_client(lan, kind, crashes):
+    site = Site(lan, kind)
+    client_first, server_first = site.open_all_kinds(), site.open_all_kinds()
+    site.await_replication(client_first + server_first)
+    # These have no records yet. Only a segment's or router's other ports know which host to ask for them.
+    young = [] if crashes or kind is Bond else site.open_all_kinds([TCP])
+    for move in fail_over, fail_back:
+        move(site, crashes)
+        exchange(young)
+        for connection in server_first:
+            connection.reply()
+        exchange(client_first + server_first)
+
+
+@mark.parametrize("kind", [
+    Segment,
+    pytest.param(Uplinks, marks=mark.long),
+    pytest.param(Bond, marks=[mark.long, mark.xfail(strict=True, reason="an ordinary port's flows don't see the old port's tuples")]),
+])
+def test_idle_connections_survive_collisions_after_a_failover(lan, kind):
+    site = Site(lan, kind)
+    idle = site.open_all_kinds()
+    site.await_replication(idle)
+    fail_over(site, crashes=False)
+    new = []
+    for old in idle:
+        source, port = old.client.getsockname()[:2]
+        family = 6 if ":" in source else 4
+        new += [site.connect(to, old.client.type, port) for to in (SECOND_VIP[family], site.servers[1].addresses[family])]
+    exchange(new + idle)
+    site.await_replication(new)
+    fail_back(site, crashes=False)
+    for connection in new:
+        connection.reply()
+    exchange(new + idle)
