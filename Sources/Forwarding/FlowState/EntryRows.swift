@@ -137,6 +137,7 @@ final class EntryCounts: Sendable {
         var redirected: [UInt64: Int] = [:]
         /// Live records by owner, reservations included.
         var owned: [Tag: Int] = [:]
+        var hasTakeover = false
     }
 
     private let state = Mutex(State())
@@ -165,6 +166,14 @@ final class EntryCounts: Sendable {
             }
         }
     }
+
+    /// Notes whether another host has handed one of this host's connections to rows.
+    func noteTakeover(from old: EntryRecord?, to new: EntryRecord?) {
+        guard let old, let new, old.isOwnedByEntry, new.label.isReservation, new.host != old.host else { return }
+        state.withLock { if old.host == $0.localHost { $0.hasTakeover = true } }
+    }
+
+    func takeTakeover() -> Bool { state.withLock { exchange(&$0.hasTakeover, with: false) } }
 
     var totals: (connections: Int, translations: Int) { state.withLock { $0.totals } }
 

@@ -102,6 +102,9 @@ extension StateTable {
 
     package func hasRecords(of owner: Tag) -> Bool { entryCounts.hasRecords(of: owner) }
 
+    /// Whether another host has handed connections of this host's entries to rows since the last call.
+    package func takeTakeover() -> Bool { entryCounts.takeTakeover() }
+
     package func records(where isMeant: (EntryKey, EntryRecord) -> Bool) -> [StoredRecord] {
         var records: [StoredRecord] = []
         entries.visit { row in

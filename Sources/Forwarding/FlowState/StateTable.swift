@@ -67,12 +67,13 @@ package final class StateTable: FlowStateView {
         entries = LearnedRows(replicationLog, shortages, ended: ended) { [entryCounts] key, old, new in
             if let old, let new,
                 (old.isOwnedByEntry, old.host, old.charged) == (new.isOwnedByEntry, new.host, new.charged),
-                old.path == new.path
+                old.path == new.path, old.phase.hasEnded == new.phase.hasEnded
             {
                 return
             }
             entryCounts.change(key, old, by: -1)
             entryCounts.change(key, new, by: 1)
+            entryCounts.noteTakeover(from: old, to: new)
         }
     }
 

@@ -48,6 +48,21 @@ import Wire
         #expect(other.record(key)?.rows == rows)
     }
 
+    @Test func `a device finds the owner by requests and by replies, until a reservation ends`() throws {
+        let router = rows[0].zone
+        #expect(table.owner(of: key.tuple, in: router) == key.owner)
+        #expect(table.owner(of: delivered.reversed, in: router) == key.owner)
+        // A direct connection may have that tuple.
+        #expect(table.owner(of: delivered, in: router) == nil)
+        var (record, entries) = (try #require(table.record(key)?.value), NewLogEntries())
+        record.label.peer = TrackingLabel.reservationPeer
+        _ = table.publish(key, record, used: Self.now, newEntries: &entries)
+        #expect(table.hasRecords(of: key.owner))
+        record.phase = .closed
+        _ = table.publish(key, record, used: Self.now, newEntries: &entries)
+        #expect(!table.hasRecords(of: key.owner) && table.owner(of: key.tuple, in: router) == nil)
+    }
+
     @Test func `damaged records and queries are read or refused`() {
         var random = SeededRandom(seed: SeededRandom.seed)
         func damaged(_ bytes: [UInt8]) -> [UInt8] {
