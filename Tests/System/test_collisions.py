@@ -1,6 +1,7 @@
 """Idle connections survive while their client reuses their source ports, whatever happens to the cluster meanwhile."""
 
 import contextlib
+import re
 import socket
 import subprocess
 import threading
@@ -107,9 +108,14 @@ def test_idle_connections_survive_collisions(site, frontends, event):
     assert all(say(client).startswith("server") for client in idle.values())
 
 
+def restore_milliseconds(lan, host):
+    found = re.search(r"conntrack restore milliseconds +(\d+)", lan.ask(host, "datapath", "--host", host))
+    return int(found[1]) if found else 0
+
+
 @mark.parametrize("count", [100, 20_000])
 def test_a_migration_keeps_all_connections(site, count):
-    """Prints the longest pause of a busy connection, which includes moving the interface."""
+    """Prints how long the barrier holds the port, and the longest pause of a busy connection, which includes moving the interface."""
     kept = []
     with socket_at(site.server.place, socket.AF_INET, TCP) as listener:
         listener.bind(("", 9000))
@@ -142,13 +148,14 @@ def test_a_migration_keeps_all_connections(site, count):
         thread.start()
         try:
             wait_until(lambda: len(replies) > 1500, "a stream that has outlived a sweep")
-            first = len(replies) - 1
+            first, held_before = len(replies) - 1, restore_milliseconds(site.lan, "n3")
             site.client.migrate(site.lan, "shop/b1/client", "n3")
             moved = len(replies)
             wait_until(lambda: len(replies) > moved + 500, "replies after the migration")
         finally:
             stopping.set()
             thread.join()
+    print(f"barrier: {restore_milliseconds(site.lan, 'n3') - held_before} ms")
     print(f"longest pause: {max(b - a for a, b in zip(replies[first:], replies[first + 1:])) * 1000:.0f} ms")
     for client, server in kept:
         server.send(b"!")

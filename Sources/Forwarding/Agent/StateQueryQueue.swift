@@ -24,12 +24,16 @@ struct StateQueryQueue {
         var fragmentEnds: [IPAddress] = []
         /// Whether it waits for the replies of all hosts. The first may be an outdated record, which only its owner can end.
         var awaitsAllHosts = false
+
+        var isLaterFragment: Bool { packet.key.ipFragment == FragmentKind.later }
     }
 
     private var held: [HeldPacket] = []
     /// State that no host knew a moment ago, with the time until which packets don't wait for it again.
     private var unknown: [Tag: UInt64] = [:]
     private var ofPort: [Tag: Int] = [:]
+    private var fragmentsOfPort: [Tag: Int] = [:]
+    private var fragmentCount = 0
     private var ofTag: [Tag: Int] = [:]
     var count: Int { held.count }
     /// Time when the first of them has waited long enough.
@@ -44,14 +48,18 @@ struct StateQueryQueue {
         held.count < AgentLimits.heldPerThread && ofPort[port, default: 0] < AgentLimits.heldPerPort
     }
 
-    /// A fragment whose first one is lost waits for the whole time, so such fragments get only half of the places.
+    /// A later fragment whose first one is lost waits for the whole time, so later fragments get only half of the places.
     func hasRoomForFragment(at port: Tag) -> Bool {
-        held.count < AgentLimits.heldPerThread / 2 && ofPort[port, default: 0] < AgentLimits.heldPerPort / 2
+        fragmentCount < AgentLimits.heldPerThread / 2 && fragmentsOfPort[port, default: 0] < AgentLimits.heldPerPort / 2
     }
 
     mutating func hold(_ packet: HeldPacket) {
         held.append(packet)
         ofPort[packet.port, default: 0] += 1
+        if packet.isLaterFragment {
+            fragmentsOfPort[packet.port, default: 0] += 1
+            fragmentCount += 1
+        }
         for missed in packet.missed { ofTag[missed.tag, default: 0] += 1 }
         due = min(due, packet.until)
     }
@@ -73,6 +81,10 @@ struct StateQueryQueue {
         held.removeAll(where: isTaken)
         for packet in taken {
             ofPort.countDown(packet.port)
+            if packet.isLaterFragment {
+                fragmentsOfPort.countDown(packet.port)
+                fragmentCount -= 1
+            }
             for missed in packet.missed { ofTag.countDown(missed.tag) }
         }
         due = held.map(\.until).min() ?? .max
@@ -174,7 +186,6 @@ extension PacketThread {
         guard isFragment || epoch.replication != nil && epoch.hasPeers, simulator.verdict.wait == nil else {
             return false
         }
-        if isFragment, !stateQueryQueue.hasRoomForFragment(at: port) { return false }
         let isAdmitted =
             asksAgain
             ? stateQueryQueue.hasRoom(for: port) : stateQueryQueue.admits(simulator.verdict.missed, at: port, now: now)
@@ -188,6 +199,7 @@ extension PacketThread {
         _ packet: borrowing UpcallPacket, at index: PortIndex, _ attempt: Attempt, asksAgain: Bool = false
     ) -> Bool {
         let port = epoch.fabric.tag(index)
+        if packet.key.ipFragment == FragmentKind.later, !stateQueryQueue.hasRoomForFragment(at: port) { return false }
         guard attempt != .last, mayWaitForState(port, asksAgain: asksAgain) else { return false }
         let missed = simulator.verdict.missed
         let isAsked = stateQueryQueue.isAsked(missed)

@@ -87,7 +87,6 @@ package struct PortRecord: Sendable {
     package var mtu: Int32 = 0
     /// Whether it is in an Ethernet segment: ports that lead to the same network outside.
     package var isInSegment = false
-    /// Whether packets of its clients may also enter the overlay at another port, as with ECMP uplinks.
     /// Whether it has servers in ``FabricTables/dhcpServers``.
     package var relaysDHCP = false
     package var side = PortSide.machine

@@ -135,9 +135,9 @@ final class EntryCounts: Sendable {
         var totals = (connections: 0, translations: 0)
         /// By ``RedirectedCounts/key(_:_:_:_:)``.
         var redirected: [UInt64: Int] = [:]
-        /// Live records by owner, reservations included.
+        /// Live records of translated connections by owner, reservations included.
         var owned: [Tag: Int] = [:]
-        var hasTakeover = false
+        var takeovers: Set<EntryKey> = []
     }
 
     private let state = Mutex(State())
@@ -145,11 +145,12 @@ final class EntryCounts: Sendable {
     func setLocalHost(_ host: Tag) { state.withLock { $0.localHost = host } }
 
     func change(_ key: EntryKey, _ record: EntryRecord?, by change: Int) {
-        guard let record, !record.phase.hasEnded, !record.isClaim else { return }
-        let rows = record.isOwnedByEntry ? record.path.rows(after: key.tuple) : []
+        guard let record, !record.phase.hasEnded else { return }
+        let rows = record.path.rows(after: key.tuple)
+        let isTranslated = rows.contains { if case .translation = $0 { true } else { false } }
         state.withLock { state in
-            state.owned.add(change, to: key.owner)
-            for row in rows {
+            if isTranslated { state.owned.add(change, to: key.owner) }
+            for row in rows where record.isOwnedByEntry {
                 var key = Key(host: record.host, isTranslation: false, tenant: record.charged.tenant)
                 if case .translation(let use) = row {
                     key.isTranslation = true
@@ -168,12 +169,12 @@ final class EntryCounts: Sendable {
     }
 
     /// Notes whether another host has handed one of this host's connections to rows.
-    func noteTakeover(from old: EntryRecord?, to new: EntryRecord?) {
+    func noteTakeover(of key: EntryKey, from old: EntryRecord?, to new: EntryRecord?) {
         guard let old, let new, old.isOwnedByEntry, new.label.isReservation, new.host != old.host else { return }
-        state.withLock { if old.host == $0.localHost { $0.hasTakeover = true } }
+        state.withLock { if old.host == $0.localHost { $0.takeovers.insert(key) } }
     }
 
-    func takeTakeover() -> Bool { state.withLock { exchange(&$0.hasTakeover, with: false) } }
+    func drainTakeovers() -> Set<EntryKey> { state.withLock { exchange(&$0.takeovers, with: []) } }
 
     var totals: (connections: Int, translations: Int) { state.withLock { $0.totals } }
 

@@ -130,6 +130,8 @@ package final class FlowReplication: Sendable {
     }
     /// Whether this host has compared its tables with a peer since its start.
     package func hasCompared(with peer: PeerID) -> Bool { catchUp.withLock { $0.hasCompared(peer) } }
+    /// Has the tables compared with a peer's soon.
+    package func requestComparison(with peer: PeerID) { onCompare(peer) }
     /// Marks this host as caught up, because there is no host to compare its tables with.
     package func setCaughtUp() { catchUp.withLock { $0.giveUp() } }
 

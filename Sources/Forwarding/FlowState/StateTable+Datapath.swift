@@ -58,6 +58,8 @@ extension StateTable {
         hasGates.load(ordering: .acquiring) && gates.withLock { $0.restoring.contains(port) }
     }
 
+    package var isRestoringAnyPort: Bool { gates.withLock { !$0.restoring.isEmpty } }
+
     package func isCounted(_ tenant: Tag) -> Bool {
         hasGates.load(ordering: .acquiring) && gates.withLock { $0.counted.contains(tenant) }
     }
@@ -102,8 +104,8 @@ extension StateTable {
 
     package func hasRecords(of owner: Tag) -> Bool { entryCounts.hasRecords(of: owner) }
 
-    /// Whether another host has handed connections of this host's entries to rows since the last call.
-    package func takeTakeover() -> Bool { entryCounts.takeTakeover() }
+    /// This host's entries whose connections other hosts have handed to rows since the last call.
+    package func drainTakeovers() -> Set<EntryKey> { entryCounts.drainTakeovers() }
 
     package func records(where isMeant: (EntryKey, EntryRecord) -> Bool) -> [StoredRecord] {
         var records: [StoredRecord] = []

@@ -73,7 +73,7 @@ package final class StateTable: FlowStateView {
             }
             entryCounts.change(key, old, by: -1)
             entryCounts.change(key, new, by: 1)
-            entryCounts.noteTakeover(from: old, to: new)
+            entryCounts.noteTakeover(of: key, from: old, to: new)
         }
     }
 

@@ -51,7 +51,7 @@ package protocol FlowStateView: AnyObject, Sendable {
     func hasRivalRecords(of tuple: ConnectionTuple, sentBy port: Tag) -> Bool
     /// The port that owns the live record of a connection whose packets reach a device with this tuple.
     func owner(of tuple: ConnectionTuple, in device: Tag) -> Tag?
-    /// Whether a port owns any live record. Verdicts that depend on it have ``Tag/records(of:)``.
+    /// Whether a port owns the live record of any translated connection. Verdicts that depend on it have ``Tag/records(of:)``.
     func hasRecords(of owner: Tag) -> Bool
     /// Whether the zone of the port with this tunnel key is closed until it is restored. Verdicts that depend on it have the
     /// port's tag.

@@ -25,6 +25,9 @@ second_cable acme/web/vm h2 10.0.1.11/24 10.0.1.1
 at acme/db/peer python3 "$here/echo.py" serve >"$work/server" 2>&1 &
 says "$work/server" ready || fail "no server"
 eventually 10 at acme/db/peer ping -c 1 -W 1 10.0.1.11 >/dev/null
+# The new host has to restore these before it opens connections.
+at acme/web/vm python3 "$here/echo.py" hold 10.0.2.21 100 >"$work/idle" 2>&1 &
+says "$work/idle" holding || fail "no idle connections"
 "$selvage" get ports --lab $lab >"$work/ports"; tap0=$(sed -n 's/^acme\/web\/vm .*h1 \([^ ]*\).*/\1/p' "$work/ports")
 [ -n "$tap0" ] || fail "no port: $(cat "$work/ports")"
 at acme/db/peer iperf3 -s -1 >"$work/iperf" 2>&1 &

@@ -23,7 +23,9 @@ import Wire
     @Test func `stray fragments leave room for other packets`() {
         var queue = StateQueryQueue()
         for number in 0..<UInt16(AgentLimits.heldPerPort) where queue.hasRoomForFragment(at: port) {
-            queue.hold(packet(number, until: 100))
+            var fragment = packet(number, until: 100)
+            fragment.packet.key.ipFragment = FragmentKind.later
+            queue.hold(fragment)
         }
         #expect(queue.count > 0 && queue.hasRoom(for: port))
     }

@@ -134,6 +134,9 @@ package struct PacketCounts: Counts {
             "conntrack entries restored", { $0.barriers.restoredEntries },
             help: "Entries restored from replicated records, after a migration, a restart or a flush."),
         Counter(
+            "conntrack restore milliseconds", { $0.barriers.closedNanoseconds / 1_000_000 },
+            help: "Total time for which restores have held the packets of unknown connections."),
+        Counter(
             "conntrack restores timed out", { $0.barriers.timeouts },
             help: "Restores that went on without a host's answer. That host's youngest connections may have been lost."),
         Counter(

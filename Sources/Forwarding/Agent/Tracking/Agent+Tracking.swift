@@ -58,9 +58,14 @@ extension Agent {
         state.onRecordRequests { [collectorSignal] in collectorSignal.wake() }
         control.tracking.collecting = try NamedThread("sel-collect") { [self] in
             var nextEviction: UInt64 = 0
+            var closedSince: UInt64?
             while !collectorSignal.isStopping.load(ordering: .acquiring) {
                 let now = monotonicNanoseconds()
+                if closedSince == nil, state.isRestoringAnyPort { closedSince = now }
                 let next = collector.step(now: now)
+                if !state.isRestoringAnyPort, let since = closedSince.take() {
+                    collector.counted.withLock { $0.closedNanoseconds += monotonicNanoseconds() - since }
+                }
                 if now >= nextEviction {
                     makeRoomForRows(now: now)
                     nextEviction = now + max(ConnectionCollector.stepInterval, 2 * (monotonicNanoseconds() - now))

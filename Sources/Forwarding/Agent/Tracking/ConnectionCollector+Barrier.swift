@@ -15,6 +15,8 @@ package struct BarrierCounters: Sendable {
     /// Barriers that opened their zones without a host's answer. That host's youngest connections may be lost.
     package var timeouts: UInt64 = 0
     package var flushes: UInt64 = 0
+    /// The time for which any zone was closed. The collector's owner measures it.
+    package var closedNanoseconds: UInt64 = 0
 }
 
 /// The barrier: a zone opens no connection until it has all existing ones. It serves a migration, a restart that has lost the
@@ -32,6 +34,7 @@ extension ConnectionCollector {
         /// Whether this host has lost the zones' entries, so that nobody can bring their own records up to date.
         var hasLostEntries: Bool
         var requests: [UInt64]?
+        var hasAskedForCopies = false
         /// After a timeout. Late answers still add what fits.
         var isOpen = false
     }
@@ -89,6 +92,12 @@ extension ConnectionCollector {
             isComplete =
                 requests.allSatisfy { replication.pendingPeers(of: $0).isDisjoint(with: awaited) }
                 && awaited.allSatisfy(replication.hasCompared)
+            // Another host may have a silent one's last records.
+            if !isComplete, !barrier.hasAskedForCopies, now >= barrier.began + Self.barrierNanoseconds / 2 {
+                barrier.hasAskedForCopies = true
+                let responsive = Set(awaited).subtracting(requests.flatMap(replication.pendingPeers))
+                responsive.sorted().prefix(2).forEach(replication.requestComparison)
+            }
         }
         let isLate = !barrier.isOpen && now >= barrier.began + Self.barrierNanoseconds
         if isComplete || isLate, !barrier.zones.isEmpty {
@@ -136,7 +145,9 @@ extension ConnectionCollector {
                     && (zoneOfPort[key.owner] != nil || zoneOfPort[record.server] != nil)
             }
             var entries: [DatapathConnection] = []
-            let ranked = records.filter { !contradictsRows($0) }.map { (rank: rank(of: $0), record: $0) }
+            let ranked = records.filter { !contradictsRows($0) }.map {
+                (rank: rank(of: $0, isOutdated: isOutdated($0.value.host, zoneOfPort[$0.key.owner] != nil)), record: $0)
+            }
             for var record in ranked.sorted(by: { ($0.rank, $0.record.stamp) > ($1.rank, $1.record.stamp) }).map(
                 \.record)
             {
@@ -171,11 +182,12 @@ extension ConnectionCollector {
         }
     }
 
-    /// Decides between records with one tuple: first what the server's zone has claimed, then answered connections.
-    private func rank(of record: StoredRecord) -> Int {
+    /// Decides between records with one tuple: first what the server's zone has claimed, then answered connections, then
+    /// UDP sessions that may have been answered since their record was written.
+    private func rank(of record: StoredRecord, isOutdated: Bool) -> Int {
         let claim = state.record(EntryKey(owner: record.value.server, record.value.delivered))?.value
-        if let claim, claim.isClaim, claim.claimant == record.value.claimant { return 2 }
-        return record.value.phase.isAnswered ? 1 : 0
+        if let claim, claim.isClaim, claim.claimant == record.value.claimant { return 3 }
+        return record.value.phase.isAnswered ? 2 : record.value.phase == .unanswered && isOutdated ? 1 : 0
     }
 
     /// Whether a record is the reservation of an earlier connection. Rows own the present one, and reach other hosts sooner.
@@ -237,7 +249,9 @@ extension ConnectionCollector {
             let inner = fabric.topology.ports(of: router).first { !$0.path.isOutside }.flatMap { fabric.port($0.path) }
             let outside = fabric.port(PortPath(outsideOf: router, on: fabric.localHost))
             for row in rows {
-                for (zone, tenant) in view.scope.hasRecords ? zoneOfAddress[row.reply.source] ?? [] : []
+                // The server's zone may have given the tuple of a finished connection to one that has no record yet.
+                let hasServerEntry = view.scope.hasRecords && !row.life.isFinished
+                for (zone, tenant) in hasServerEntry ? zoneOfAddress[row.reply.source] ?? [] : []
                 where tenant == .tenant(router.tenant) {
                     let (tuple, label) = (
                         row.reply.reversed, TrackingLabel(isClient: false, peer: TrackingLabel.reservationPeer)

@@ -94,16 +94,6 @@ extension ConnectionCollector {
         withBatch(now) { keepingConnection ? handOver(entry, &$0) : remove(entry, &$0) }
     }
 
-    /// Hands a connection to rows in place of its owner's host. That host gives up its entry when it sees the record.
-    func takeOver(_ key: EntryKey, now: UInt64) {
-        guard var record = state.record(key)?.value, record.isOwnedByEntry else { return }
-        withBatch(now) { batch in
-            record.host = batch.view.host
-            if record.phase == .unanswered { record.phase = .answered }
-            _ = adopt(key, record, &batch)
-        }
-    }
-
     func publish(_ tuple: ConnectionTuple, in zone: UInt16, now: UInt64) {
         guard let entry = tracker.find(tuple, in: zone, now: now), entry.label.isClient else { return }
         withBatch(now) { publish(entry, &$0) }

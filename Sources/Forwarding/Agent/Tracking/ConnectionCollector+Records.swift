@@ -8,7 +8,7 @@ import Synchronization
 import Topology
 import Wire
 
-/// Writes records. Only the host with the owner's entry does.
+/// Writes the records of this host's entries.
 extension ConnectionCollector {
     /// Time for which the record of an ended connection is kept, so that it reaches all hosts.
     private static let endedSeconds: UInt32 = 60
@@ -61,7 +61,7 @@ extension ConnectionCollector {
             if let known = state.record(key) { end(known, &batch) }
             return
         }
-        if isTakenOver(entry, key, view) { return handOver(entry, &batch) }
+        if yieldsToTakeover(entry, key, &batch) { return }
         if entry.phase.isHalfOpen {
             batch.halfOpen += 1
             if batch.halfOpen > Self.maxHalfOpen { return }
@@ -90,13 +90,6 @@ extension ConnectionCollector {
             $0.key != key && $0.used < entry.used && entry.phase.isAnswered ? $0.stamp : nil
         }
         batch.news.formUnion(state.publish(key, record, used: entry.used, after: rival, newEntries: &batch.entries))
-    }
-
-    /// Whether another host has handed an entry's connection to rows, while this one didn't reply.
-    private func isTakenOver(_ entry: DatapathConnection, _ key: EntryKey, _ view: View) -> Bool {
-        guard !entry.label.isReservation, let known = state.record(key)?.value else { return false }
-        return known.label.isReservation && !known.isClaim && !known.phase.hasEnded && known.host != view.host
-            && known.translated == entry.translated
     }
 
     /// Records a server's entry that is about to be lost, if it has no reply yet. The owners of such a connection and of one

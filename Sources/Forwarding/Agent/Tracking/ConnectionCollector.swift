@@ -200,7 +200,7 @@ package final class ConnectionCollector: Sendable {
             let deadline = advanceBarriers(&progress, now: now)
             if isIdle { return now + 8 * Self.stepInterval }
             publishYoung(&progress, now: now)
-            if state.takeTakeover() { (progress.nextSweep, progress.nextReview) = (now, now) }
+            followTakeovers(now: now)
             if now >= progress.nextSweep, !omissions.contains(.sweeps) {
                 let isDue = view.withLock { exchange(&$0.needsReview, with: false) } || now >= progress.nextReview
                 sweep(isDue ? .all : .active, &progress, now: now)

@@ -13,7 +13,10 @@ extension PacketThread {
     func awaitsFormerOwner(_ packet: borrowing UpcallPacket, at port: PortIndex, _ attempt: Attempt) -> Bool {
         guard let collector, let record = movedConnection(of: packet.key, at: port) else { return false }
         let fabric = epoch.fabric
-        if let owner = fabric.trackedPort(withID: record.key.owner).map({ fabric.ports[Int($0.value)] }) {
+        if let index = fabric.trackedPort(withID: record.key.owner) {
+            let owner = fabric.ports[Int(index.value)]
+            // A workload's own address stays with its port, so the packet is forged.
+            if owner.isOutside || simulator.has(record.key.tuple.source, index) { return false }
             let hint = EntryQuery.Hint(port: owner.tunnelKey, record.key.tuple)
             let query = EntryQuery(record.key.tuple, sentBy: record.key.owner, handsOver: true, hints: [hint])
             if owner.attachment == .local {

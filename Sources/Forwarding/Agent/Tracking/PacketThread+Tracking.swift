@@ -214,6 +214,10 @@ extension PacketThread {
         guard isOwned || isSuspect || isError else { return .nothing }
         let sent = FlowKey(query.tuple, from: packet.key.etherSource, to: packet.key.etherDestination)
         query.hints = simulator.ownerHints(for: sent, at: port)
+        // An error may come in by any uplink, although its connection hasn't moved.
+        for peer in isError ? [] : epoch.fabric.failoverPeers(of: port) where query.hints.count < EntryQuery.maxHints {
+            query.hints.append(EntryQuery.Hint(port: epoch.fabric.ports[Int(peer.value)].tunnelKey, query.tuple))
+        }
         let isAnswered = collector?.answer(query, now: now).isEmpty == false
         simulate(packet, at: port)
         if isAnswered, !isError { return .nothing }

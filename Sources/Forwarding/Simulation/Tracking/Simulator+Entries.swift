@@ -92,9 +92,6 @@ extension Simulator {
             // The client is behind a router's port, and has never been sent a packet.
             hints.append(EntryQuery.Hint(port: portRecords[Int(wait.port.value)].tunnelKey, key.tuple))
         }
-        for peer in fabric.failoverPeers(of: port) {
-            hints.append(EntryQuery.Hint(port: portRecords[Int(peer.value)].tunnelKey, sent.tuple))
-        }
         let tenant = fabric.path(port).device.tenant
         for router in fabric.topology.outsideRouters where router.path.tenant == tenant {
             hints.append(EntryQuery.Hint(port: router.outsideKey, sent.tuple))

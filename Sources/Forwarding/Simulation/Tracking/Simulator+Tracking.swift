@@ -262,7 +262,7 @@ extension Simulator {
     }
 
     /// Whether a workload's port has an address, configured or leased.
-    mutating func has(_ address: IPAddress, _ index: PortIndex) -> Bool {
+    package mutating func has(_ address: IPAddress, _ index: PortIndex) -> Bool {
         let port = portRecords[Int(index.value)]
         return !port.isRouter
             && (fabric.owns(port, address) || state.leasedAddress(at: port.tag, family: address.family) == address)

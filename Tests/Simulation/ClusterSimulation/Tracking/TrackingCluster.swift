@@ -45,6 +45,8 @@ final class TrackingCluster {
     var countedTenants: Set<String> = [] { didSet { for host in hosts { applyQuotas(host) } } }
     /// The packets and datagrams lost so far.
     private(set) var lost = 0
+    /// The time by which the last lost gossip datagram has been repeated.
+    private(set) var gossipRepairedAt: UInt64 = 0
     /// What has left by any port since the last ``inject(_:from:)``, and what captures have seen.
     private(set) var arrivals: [Arrival] = []
     private(set) var captured: [ConnectionTuple] = []
@@ -222,7 +224,11 @@ final class TrackingCluster {
                 timers[host.number] = due
                 for (peer, bytes) in node.notes.datagrams.withLock({ exchange(&$0, with: []) }) {
                     let other = hosts[Int(peer.value) - 1]
-                    if cutOff === host || cutOff === other || loses(loss.gossip) { continue }
+                    if cutOff === host || cutOff === other { continue }
+                    if loses(loss.gossip) {
+                        gossipRepairedAt = now + 50 * FlowWorld.millisecond
+                        continue
+                    }
                     events.add(
                         .datagram(from: host, to: other, lives: (host.life, other.life), bytes), at: now + delay())
                 }

@@ -52,6 +52,14 @@ extension TrackingWorld {
                 "\(one.tuple) has no record after two seconds")
             excused.append(one)
         }
+        // A silent UDP session goes on if its client uses the same ports again.
+        for one in finished where !one.isTCP && !lost.isEmpty && isMeant(one) && cluster.host(of: one.client) === host {
+            guard let arrival = one.seen, !cluster.hasEntry(one.tuple, at: one.client),
+                cluster.now < one.lastPacket + 2 * FlowWorld.second,
+                !cluster.hasCopy(of: one.tuple, arrival, isEntry: false, outside: lost)
+            else { continue }
+            abandoned.insert(one.tuple)
+        }
         for one in excused { abandon(one, "sole copy lost") }
     }
 

@@ -54,7 +54,9 @@ extension TrackingWorld {
         cluster.wait(milliseconds: cluster.packetGap)
         for _ in 0..<attempts {
             noteFlushWindow(&connection)
-            let (lost, wasSteady) = (cluster.lost, cluster.isSteady && cluster.now >= unsteadyUntil)
+            let (lost, wasSteady) = (
+                cluster.lost, cluster.isSteady && cluster.now >= max(unsteadyUntil, cluster.gossipRepairedAt)
+            )
             var arrivals = send(frames, from: from)
             // A router reports a neighbor as unreachable for three seconds if the network has lost all its solicitations.
             let sent = TrackingCluster.key(of: frames[0]).tuple

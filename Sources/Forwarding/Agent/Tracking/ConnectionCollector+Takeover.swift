@@ -1,0 +1,52 @@
+// SPDX-License-Identifier: Apache-2.0
+import Datapath
+import FlowState
+import FlowTables
+import Synchronization
+import Wire
+
+/// The one case in which a host writes another's record: the client has moved to its port, and the owner's host doesn't reply.
+extension ConnectionCollector {
+    /// Hands a connection to rows in place of its owner's host.
+    func takeOver(_ key: EntryKey, now: UInt64) {
+        guard var record = state.record(key)?.value, record.isOwnedByEntry else { return }
+        withBatch(now) { batch in
+            record.host = batch.view.host
+            if record.phase == .unanswered { record.phase = .answered }
+            _ = adopt(key, record, &batch)
+        }
+    }
+
+    /// Gives up the entries whose connections other hosts have taken over. Sweeps would skip them, because they are idle.
+    func followTakeovers(now: UInt64) {
+        let keys = state.drainTakeovers()
+        if keys.isEmpty { return }
+        withBatch(now) { batch in
+            let zones = batch.view.zonesByTrackingID(batch.view.keys.keys)
+            for key in keys {
+                guard let zone = zones[key.owner], let entry = tracker.find(key.tuple, in: zone, now: now),
+                    entry.label.isClient, entry.tuple == key.tuple
+                else { continue }
+                _ = yieldsToTakeover(entry, key, &batch)
+            }
+        }
+    }
+
+    /// Gives up an entry if another host has taken its connection over. Returns whether one has.
+    func yieldsToTakeover(_ entry: DatapathConnection, _ key: EntryKey, _ batch: inout Batch) -> Bool {
+        guard !entry.label.isReservation, let known = state.record(key), known.value.label.isReservation,
+            !known.value.isClaim, !known.value.phase.hasEnded, known.value.host != batch.view.host,
+            known.value.translated == entry.translated
+        else { return false }
+        if !batch.hasRows || isKeptByRows(known, now: batch.now) {
+            var reservation = entry
+            reservation.label.peer = TrackingLabel.reservationPeer
+            tracker.update(reservation)
+            return true
+        }
+        // That connection has ended since. An entry that is in use belongs to a later one.
+        guard entry.used <= known.used else { return false }
+        remove(entry, &batch)
+        return true
+    }
+}
