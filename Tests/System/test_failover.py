@@ -22,16 +22,17 @@ FAMILIES = {4: socket.AF_INET, 6: socket.AF_INET6}
 class Segment:
     """The client's switch has a cable to n1 and one to n2."""
 
-    segment = {"segment": "wall"}
+    is_redundant = True
 
     def __init__(self, lan, client, shop):
         self.client = client
-        ports = {f"wall{n}": {"host": f"n{n}", "interface": "lan0", **self.segment} for n in (1, 2)}
+        segment = {"segment": "wall"} if self.is_redundant else {}
+        ports = {f"wall{n}": {"host": f"n{n}", "interface": "lan0", **segment} for n in (1, 2)}
         shop["bridges"]["hall"] = {"subnet": subnets(3), "ports": ports}
         shop["routers"]["gw"]["links"].append({"bridge": "hall"})
         sh(client, f"""ip link add br0 up address 52:54:00:00:03:32 mtu 1450 type bridge
             ip address add {address(3, 50)}/24 dev br0; ip address add {address(3, 50, 6)}/64 dev br0 nodad
-            ip link set eth1 master br0 mtu 1450; ip link set eth2 mtu 1450 {"master br0" if self.segment else ""}
+            ip link set eth1 master br0 mtu 1450; ip link set eth2 mtu 1450 {"master br0" if self.is_redundant else ""}
             ip route add default via {address(3, 1)}; ip route add default via {address(3, 1, 6)}""")
 
     def set_first_cable(self, state):
@@ -41,7 +42,7 @@ class Segment:
 class Bond(Segment):
     """The client uses one of two ordinary ports at a time, as an active-backup bond does."""
 
-    segment = {}
+    is_redundant = False
 
     def set_first_cable(self, state):
         old, new = ("eth2", "eth1") if state == "up" else ("eth1", "eth2")

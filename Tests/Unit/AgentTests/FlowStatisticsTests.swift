@@ -47,9 +47,9 @@ import Wire
     }
 
     @Test(
-        arguments: [(0x10, true, .open), (0x10, false, .opening), (0x11, true, .opening)]
+        arguments: [(0x10, true, .open), (0x10, false, .opening), (0x11, true, .open), (0x14, true, .opening)]
             as [(UInt16, Bool, ConnectionPhase)])
-    func `a flow older than the row completes the handshake, if it was used since and ended nothing`(
+    func `a flow older than the row completes the handshake, if it was used since and has no reset`(
         flags: UInt16, isUsedSince: Bool, phase: ConnectionPhase
     ) throws {
         let scene = try filtered()
