@@ -9,13 +9,13 @@ import time
 
 if sys.argv[1] == "serve":
     listener = socket.create_server(("0.0.0.0", 8080))
-    never_accepting = socket.create_server(("0.0.0.0", 8081), backlog=1000)
+    never_accepting = socket.create_server(("0.0.0.0", 8099), backlog=1000)
     print("ready", flush=True)
     connection, _ = listener.accept()
     while data := connection.recv(65536):
         connection.sendall(data)
 elif sys.argv[1] == "hold":
-    idle = [socket.create_connection((sys.argv[2], 8081), timeout=5) for _ in range(int(sys.argv[3]))]
+    idle = [socket.create_connection((sys.argv[2], 8099), timeout=5) for _ in range(int(sys.argv[3]))]
     print("holding", flush=True)
     signal.pause()
 else:
