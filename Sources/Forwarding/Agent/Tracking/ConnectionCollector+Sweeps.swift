@@ -113,7 +113,7 @@ extension ConnectionCollector {
         }
     }
 
-    /// Whether a record is that of a reservation which the table has dropped, although its connection goes on.
+    /// Whether a record is that of a reservation whose connection goes on by its rows.
     func isKeptByRows(_ record: StoredRecord, now: UInt64) -> Bool {
         record.value.label.isReservation && record.rows.allSatisfy { state.life(of: $0, now: now)?.isFinished == false }
     }

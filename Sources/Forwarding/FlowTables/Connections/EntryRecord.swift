@@ -11,8 +11,8 @@ package struct EntryKey: Hashable, Sendable {
     package init(owner: Tag, _ tuple: ConnectionTuple) { (self.owner, self.tuple) = (owner, tuple) }
 }
 
-/// The replicated copy of an owner's conntrack entry, from which both ends' zones are restored. Only the owner's host writes it, except at a failover.
-/// No packet that a datapath can track is ever translated by it.
+/// The replicated copy of an owner's conntrack entry, from which both ends' zones are restored. Only the owner's host writes it,
+/// except at a failover. No packet that a datapath can track is ever translated by it.
 package struct EntryRecord: Equatable, Sendable {
     /// The tuple of requests after the entry's NAT.
     package var translated: ConnectionTuple

@@ -74,8 +74,7 @@ extension Simulator {
             }
         }
         // When a port has moved, its previous host still accepts a machine's frames for a moment. Frames from outside also reach
-        // the new host, so drop them.
-        // An entry's record needs its path even then.
+        // the new host, so drop them. The simulation for an entry's record passes, also at a standby port: it sends nothing.
         guard assumed?.translated != nil || port.attachment == .local && carries(index, port) else {
             drop(.standby, at: index)
             return true
