@@ -44,6 +44,9 @@ extension PacketThread {
             case .inherit(let inherited):
                 (backlog.inherited, inheritedAt) = ((inherited[...], InheritedUse(inherited)), now)
             case .refuseNewConnections: refusesNewConnections = true
+            case .removeHandshakeFlows(let reply):
+                removeHandshakeFlows(thread)
+                reply?.put(true)
             case .report, .reportUse: backlog.requests.append(message)
             case .count, .rules, .measures:
                 // Fresh counters, unless reading them would take too much of the thread's time.

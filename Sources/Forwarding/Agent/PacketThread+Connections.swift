@@ -33,6 +33,12 @@ struct StatefulFlow {
             || translations.contains { state.life(of: $0)?.created ?? 0 > made }
     }
 
+    /// Whether the flow's next packet would help to establish its connection.
+    func continuesHandshake(_ state: StateTable) -> Bool {
+        uses.contains { state.life(of: $0)?.awaitsPacket(isReturn: $0.isReturn) == true }
+            || translations.contains { state.life(of: $0)?.awaitsPacket(isReturn: $0.isReturn) == true }
+    }
+
     private func isOutdated(_ life: ConnectionLife?) -> Bool {
         guard let life else { return false }
         return life.created > made || reportedUse > 0 && life.phase == .closed
@@ -74,6 +80,11 @@ extension PacketThread {
         }
         remove(id, thread)
         return true
+    }
+
+    /// Leaves unfinished handshakes to the next node. If a flow completed one uncounted, its rows would expire as half-open.
+    func removeHandshakeFlows(_ thread: any DatapathThread) {
+        for (id, flow) in stateful where flow.continuesHandshake(state) { remove(id, thread) }
     }
 
     /// Installs the flow for the return direction of the last simulated packet, if its answer arrives on this host. All fields of the

@@ -35,6 +35,8 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
         case reportUse(BlockingPromise<Bool>?)
         /// The node is stopping, so the state of a new connection would be neither journaled nor replicated.
         case refuseNewConnections
+        /// The node is stopping, and nobody will read its flows' counters again.
+        case removeHandshakeFlows(BlockingPromise<Bool>?)
         case report(BlockingPromise<[FlowReport]>)
         /// Asks the thread whether an installed flow would be decided differently now.
         case check(FlowID, BlockingPromise<Bool>)

@@ -55,5 +55,7 @@ public protocol ConnectionTracker: AnyObject, Sendable {
     func update(_ connection: DatapathConnection)
     func remove(_ connection: DatapathConnection)
     /// Announces the node's stop. A table that the next node won't see drops new connections of clients from now on.
-    func retire()
+    ///
+    /// - Returns: whether the table and the flows' counters end with this node.
+    func retire() -> Bool
 }

@@ -28,7 +28,7 @@ import Wire
             "a forged sender is answered six times", "0 c S, 0 s S., 1 s S., 3 s S., 7 s S., 31 s S.", .opening,
             known: 91),
         Recording("a handshake", handshake, .open, known: 432_000),
-        Recording("a handshake whose answer passed another host", "0 c S, 0 c .", .open, known: 432_000),
+        Recording("a forged handshake with a silent address", "0 c S, 0 c .", .opening, known: 60),
         Recording("a stray segment", "0 c ., 1 c .", .opening, known: 61),
         Recording("both open at once (RFC 9293 section 3.5)", "0 c S, 0 s S, 0 c S., 0 s S.", .open, known: 432_000),
         Recording("a connection that is older than what is known", "0 c P., 0 s .", .open, known: 432_000),
@@ -74,14 +74,6 @@ import Wire
             table.find(tuple, zone: zone, now: end - 1), table.find(tuple, zone: zone, now: end)
         )
         #expect(before != nil && after == nil)
-    }
-
-    @Test func `a forged handshake with a silent address stays half-open`() {
-        var table = ConnectionTable(seed: 3, limit: 10)
-        for flags in [TCPFlags.syn, TCPFlags.ack] { table.note(tuple, zone: zone, flags: flags, now: start) }
-        withKnownIssue("rows can't tell it from a handshake whose SYN-ACK has passed another host") {
-            #expect(table.record(tuple, zone: zone)?.life.phase == .opening)
-        }
     }
 
     @Test(arguments: recordings)

@@ -82,9 +82,10 @@ extension Agent {
         collectorSignal.isStopping.store(true, ordering: .releasing)
         collectorSignal.wake()
         thread.join()
-        datapath.tracker?.retire()
+        let losesCounters = datapath.tracker?.retire() == true
         for thread in control.withLock({ $0.threads }) { thread.post(.refuseNewConnections) }
         _ = ask { PacketThread.Message.reportUse($0) }
+        if losesCounters { _ = ask { PacketThread.Message.removeHandshakeFlows($0) } }
         collector.collectAll(isLast: true, now: monotonicNanoseconds())
     }
 

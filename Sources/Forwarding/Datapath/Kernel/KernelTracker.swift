@@ -121,7 +121,7 @@ final class KernelTracker: ConnectionTracker {
     }
 
     /// Does nothing: the next node finds the table.
-    func retire() {}
+    func retire() -> Bool { false }
 
     private func update(
         _ connection: DatapathConnection, flags: UInt32 = 0, seconds: UInt32? = nil, tcpState: UInt8? = nil

@@ -212,7 +212,10 @@ package final class UserspaceTracker: ConnectionTracker {
         removeTranslation(of: connection)
     }
 
-    package func retire() { isRetired.store(true, ordering: .relaxed) }
+    package func retire() -> Bool {
+        isRetired.store(true, ordering: .relaxed)
+        return true
+    }
 
     private static func connection(_ key: Key, _ entry: TrackerEntry) -> DatapathConnection {
         var connection = DatapathConnection(

@@ -131,6 +131,11 @@ public struct ConnectionLife: Sendable {
     /// TCP: whether the client has sent the third segment of the handshake (RFC 9293 section 3.5).
     var isConfirmed: Bool { flags.forward & ConnectionFlags.ack != 0 }
 
+    /// Whether the next packet in a direction is one of those that establish the connection.
+    package func awaitsPacket(isReturn: Bool) -> Bool {
+        isReturn ? !isAnswered : ipProtocol == IPProtocol.tcp && !isConfirmed
+    }
+
     /// TCP: whether both sides sent a FIN.
     fileprivate var isClosedByBoth: Bool { flags.forward & flags.back & ConnectionFlags.fin != 0 }
 
@@ -225,8 +230,6 @@ public struct ConnectionLife: Sendable {
             self.flags.back |= flags
             if ipProtocol != IPProtocol.tcp { self.flags.forward &= ~ConnectionFlags.blocked }
         } else {
-            // The server's answer may have passed another host, which has lost it or has yet to report it.
-            if ipProtocol == IPProtocol.tcp, !isConfirmed, flags & 0x16 == ConnectionFlags.ack { isAnswered = true }
             // A single datagram that is let through clears the flag.
             let isLetThrough = flags & ConnectionFlags.blocked == 0 && ipProtocol != IPProtocol.tcp
             self.flags.forward = isLetThrough ? flags : self.flags.forward | flags

@@ -28,9 +28,13 @@ extension TrackingCluster {
         guard let node = host.node else { return }
         host.journal = nil
         if outage == .kernelStop || outage == .userspaceStop {
-            if outage == .userspaceStop { host.datapath.tracker.retire() }
+            let losesCounters = outage == .userspaceStop && host.datapath.tracker.retire()
             node.thread.post(.reportUse(nil))
             node.thread.wake(host.datapath)
+            if losesCounters {
+                node.thread.post(.removeHandshakeFlows(nil))
+                node.thread.wake(host.datapath)
+            }
             if bug != .stopsWithoutSweep { node.collector.collectAll(isLast: true, now: now) }
             host.journal = (node.table.allRows(now: now), now)
         }

@@ -41,7 +41,7 @@ extension TrackingWorld {
                     !cluster.hasCopy(
                         of: one.tuple, arrival, isEntry: false, outside: lost, isEstablished: true)
                 {
-                    connections[index].hasLostPhase = true
+                    connections[index].lostMilestones = one.isTCP ? [.reply, .acknowledgement] : [.reply]
                 }
                 continue
             }

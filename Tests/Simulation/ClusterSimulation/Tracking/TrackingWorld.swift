@@ -33,6 +33,9 @@ package final class TrackingWorld {
         }
     }
 
+    /// A packet that rows must have seen to keep a connection for long.
+    enum Milestone { case reply, acknowledgement }
+
     struct Connection {
         var client: PortPath
         var tuple: ConnectionTuple
@@ -48,8 +51,8 @@ package final class TrackingWorld {
         var phase = TrackingPhase.synSent
         var opened: UInt64 = 0
         var lastPacket: UInt64 = 0
-        /// Whether only a crashed host knew that it is established, and no packet has shown that since.
-        var hasLostPhase = false
+        /// The parts of its handshake that only a crashed host knew of, and that no packet has repeated since.
+        var lostMilestones: Set<Milestone> = []
         /// Whether its server's zone was lost before any reply, and with it the knowledge that it has its tuple there.
         var hasLostClaim = false
         /// Why it may break although its own state has a copy.
@@ -218,7 +221,7 @@ package final class TrackingWorld {
 
     func open(_ planned: Connection, packets: Int) {
         var new = planned
-        (new.seen, new.excuse, new.hasLostPhase, new.hasLostClaim) = (nil, nil, false, false)
+        (new.seen, new.excuse, new.lostMilestones, new.hasLostClaim) = (nil, nil, [], false)
         guard new.service == openPort || !isGuarded(new.servers[0]) else {
             return expectNothing(new.tuple, Self.syn, from: new.client, to: new.servers[0])
         }
@@ -262,7 +265,6 @@ package final class TrackingWorld {
         let (sent, wanted) = isReply ? (seen.reversed, one.tuple.reversed) : (one.tuple, seen)
         let isLarge = mayFragment && !one.isTCP && sent.family == .ipv4 && pick(0..<25) == 0
         let whole = frame(sent, flags, from: sender, to: receiver, bytes: isLarge ? 1200 : 0)
-        let hadStandIn = cluster.losesDatapath.values.contains(true)
         // TCP repeats neither a reset nor the last ACK.
         let isLast = one.isTCP && one.script.isEmpty
         let (lost, wasSteady) = (cluster.lost, cluster.isSteady && cluster.now >= unsteadyUntil)
@@ -275,11 +277,7 @@ package final class TrackingWorld {
             return fail(
                 one, "\(sent) with flags \(flags) from \(sender) became \(arrivals), not \(wanted) at \(receiver)")
         }
-        if isReply != one.isTCP {
-            // Only the counters of a flow know of this packet, and those of a stand-in are lost.
-            let establishes = one.hasLostPhase || one.phase == .unanswered || one.phase == .synReceived
-            one.hasLostPhase = establishes && hadStandIn && !cluster.hasEntry(one.tuple, at: one.client)
-        }
+        one.lostMilestones.remove(isReply ? .reply : .acknowledgement)
         if receiver == capturedPort, isReply, !isLarge, cluster.now > unsteadyUntil + FlowWorld.second, cluster.isSteady
         {
             require(cluster.captured.last == wanted, "a capture at \(receiver) saw \(cluster.captured), not \(wanted)")
@@ -320,7 +318,7 @@ package final class TrackingWorld {
 
     /// Drops the connections that Linux would have forgotten too, or nearly.
     private func forgetExpired() {
-        for one in connections where one.hasLostPhase {
+        for one in connections where !one.lostMilestones.isEmpty {
             let seconds = UInt64((one.isTCP ? TrackingPhase.synReceived : .unanswered).seconds - 8)
             if cluster.now > one.opened + seconds * FlowWorld.second { abandon(one, "sole copy of its phase lost") }
         }
