@@ -160,8 +160,6 @@ class Site:
 
     def await_replication(self, connections):
         def are_replicated():
-            for connection in connections:
-                connection.request()
             listed = self.lan.ask("n2", "state", "--host", "n2", "-o", "wide")
             return all(f":{connection.client.getsockname()[1]} " in listed for connection in connections)
 
@@ -198,8 +196,8 @@ def test_connections_follow_their_client(lan, kind, crashes):
     site = Site(lan, kind)
     client_first, server_first = site.open_all_kinds(), site.open_all_kinds()
     site.await_replication(client_first + server_first)
-    # These have no records yet. Only a segment's or router's other ports know which host to ask for them.
-    young = [] if crashes or kind is Bond else site.open_all_kinds([TCP])
+    # These have no records yet, so the new port has to ask the old one's host.
+    young = [] if crashes else site.open_all_kinds([TCP])
     for move in fail_over, fail_back:
         move(site, crashes)
         exchange(young)
@@ -211,7 +209,7 @@ def test_connections_follow_their_client(lan, kind, crashes):
 @mark.parametrize("kind", [
     Segment,
     pytest.param(Uplinks, marks=mark.long),
-    pytest.param(Bond, marks=[mark.long, mark.xfail(strict=True, reason="an ordinary port's flows don't see the old port's tuples")]),
+    pytest.param(Bond, marks=mark.long),
 ])
 def test_idle_connections_survive_collisions_after_a_failover(lan, kind):
     site = Site(lan, kind)

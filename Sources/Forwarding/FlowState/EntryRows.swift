@@ -17,7 +17,7 @@ extension EntryKey: LearnedKey {
     var tag: Tag { .entry(tuple, sentBy: owner) }
     func port(_ value: EntryRecord) -> Tag { value.charged.tenant }
     func tags(_ value: EntryRecord) -> [Tag] {
-        [tag, .entry(value.delivered.reversed, sentBy: value.server), .records(of: owner)]
+        [tag, .entry(value.delivered.reversed, sentBy: value.server)]
     }
 
     func secondaryKeys(_ value: EntryRecord) -> [UInt64] {
@@ -56,6 +56,8 @@ extension EntryKey: LearnedKey {
         mix(value.translated.directedHash(1), UInt64(value.phase.rawValue) << 32 | UInt64(value.label.peer))
     }
 
+    private static var traitsShift: UInt32 { 20 }
+
     /// Begins like a connection's row, so that the journal's view reads both.
     func write(_ value: EntryRecord, into out: inout ByteWriter) {
         out.number(tuple.ipProtocol)
@@ -66,7 +68,8 @@ extension EntryKey: LearnedKey {
         out.count(UInt64(value.lifetimeSeconds))
         out.tuple(value.translated, after: tuple)
         out.tuple(value.delivered, after: value.translated)
-        for number in [label.peer, label.target, value.claimant] { out.count(UInt64(number)) }
+        let claimantAndTraits = value.claimant | UInt32(value.traits.rawValue) << Self.traitsShift
+        for number in [label.peer, label.target, claimantAndTraits] { out.count(UInt64(number)) }
         for mac in [label.clientMAC, label.nextHopMAC] { out.count(mac.bits) }
         for tag in [value.server, value.host, value.charged.port, value.charged.tenant] { out.number(tag.bits) }
         out.data(value.path.bytes)
@@ -89,12 +92,15 @@ extension EntryKey: LearnedKey {
         let delivered = try reader.tuple(after: translated)
         var label = TrackingLabel(isClient: true, peer: try word() & TrackingLabel.peerMask)
         (label.isDNS, label.target) = (first & 0x80 != 0, try word())
-        let claimant = try word() & TrackingLabel.peerMask
+        let claimantAndTraits = try word()
+        let claimant = claimantAndTraits & TrackingLabel.peerMask
         (label.clientMAC, label.nextHopMAC) = (try mac(), try mac())
-        return try EntryRecord(
+        var record = try EntryRecord(
             translated: translated, label: label, phase: phase, lifetimeSeconds: lifetime, server: reader.tag(),
             delivered: delivered, claimant: claimant, host: reader.tag(),
             charged: ConnectionOwner(port: reader.tag(), tenant: reader.tag()), path: PackedPath(bytes: reader.data()))
+        record.traits = EntryRecord.Traits(rawValue: UInt8(truncatingIfNeeded: claimantAndTraits >> Self.traitsShift))
+        return record
     }
 }
 
@@ -135,9 +141,6 @@ final class EntryCounts: Sendable {
         var totals = (connections: 0, translations: 0)
         /// By ``RedirectedCounts/key(_:_:_:_:)``.
         var redirected: [UInt64: Int] = [:]
-        /// Live records of translated connections by owner, reservations included.
-        var owned: [Tag: Int] = [:]
-        var takeovers: Set<EntryKey> = []
     }
 
     private let state = Mutex(State())
@@ -145,12 +148,10 @@ final class EntryCounts: Sendable {
     func setLocalHost(_ host: Tag) { state.withLock { $0.localHost = host } }
 
     func change(_ key: EntryKey, _ record: EntryRecord?, by change: Int) {
-        guard let record, !record.phase.hasEnded else { return }
+        guard let record, record.isOwnedByEntry else { return }
         let rows = record.path.rows(after: key.tuple)
-        let isTranslated = rows.contains { if case .translation = $0 { true } else { false } }
         state.withLock { state in
-            if isTranslated { state.owned.add(change, to: key.owner) }
-            for row in rows where record.isOwnedByEntry {
+            for row in rows {
                 var key = Key(host: record.host, isTranslation: false, tenant: record.charged.tenant)
                 if case .translation(let use) = row {
                     key.isTranslation = true
@@ -168,17 +169,7 @@ final class EntryCounts: Sendable {
         }
     }
 
-    /// Notes whether another host has handed one of this host's connections to rows.
-    func noteTakeover(of key: EntryKey, from old: EntryRecord?, to new: EntryRecord?) {
-        guard let old, let new, old.isOwnedByEntry, new.label.isReservation, new.host != old.host else { return }
-        state.withLock { if old.host == $0.localHost { $0.takeovers.insert(key) } }
-    }
-
-    func drainTakeovers() -> Set<EntryKey> { state.withLock { exchange(&$0.takeovers, with: []) } }
-
     var totals: (connections: Int, translations: Int) { state.withLock { $0.totals } }
-
-    func hasRecords(of owner: Tag) -> Bool { state.withLock { $0.owned[owner] != nil } }
 
     func redirected(to server: UInt64) -> Int { state.withLock { $0.redirected[server] ?? 0 } }
 

@@ -42,7 +42,10 @@ extension StateTable {
     /// Sets what is called when a ``RecordRequests`` exchange has news for the owner of this host's zones.
     package func onRecordRequests(_ wake: (@Sendable () -> Void)?) { recordRequestNews.set(wake) }
 
-    package func setLocalHost(_ host: Tag) { entryCounts.setLocalHost(host) }
+    package func setLocalHost(_ host: Tag) {
+        entryCounts.setLocalHost(host)
+        clientMoves.setLocalHost(host)
+    }
 
     // MARK: - Gates
 
@@ -102,10 +105,9 @@ extension StateTable {
         liveRecord(of: tuple, in: device)?.key.owner
     }
 
-    package func hasRecords(of owner: Tag) -> Bool { entryCounts.hasRecords(of: owner) }
-
-    /// This host's entries whose connections other hosts have handed to rows since the last call.
-    package func drainTakeovers() -> Set<EntryKey> { entryCounts.drainTakeovers() }
+    package func hasOwners(of clients: Tag, besides owner: Tag) -> Bool {
+        clientMoves.hasOwners(of: clients, besides: owner)
+    }
 
     package func records(where isMeant: (EntryKey, EntryRecord) -> Bool) -> [StoredRecord] {
         var records: [StoredRecord] = []

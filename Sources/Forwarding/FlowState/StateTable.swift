@@ -26,6 +26,7 @@ package final class StateTable: FlowStateView {
     let routes: LearnedRows<RouteKey>
     let entries: LearnedRows<EntryKey>
     let entryCounts = EntryCounts()
+    package let clientMoves = ClientMoves()
     let entryQueries = Hook<@Sendable (EntryQuery) -> [EntryKey]>()
     let recordRequestNews = Hook<@Sendable () -> Void>()
     let gates = Mutex(TrackingGates())
@@ -57,23 +58,23 @@ package final class StateTable: FlowStateView {
     ) {
         connections = ConnectionRows(replicationLog, ended, seed: seed)
         translations = TranslationRows(replicationLog, ended, seed: seed, onPortsWanted: onPortsWanted)
-        stations = LearnedRows(replicationLog, shortages, bounds)
+        stations = LearnedRows(replicationLog, shortages, bounds, changed: clientMoves.noteStation)
         neighbors = LearnedRows(replicationLog, shortages, bounds)
         affinities = LearnedRows(replicationLog, shortages, ended: ended)
         leases = LearnedRows(replicationLog, shortages)
         healths = LearnedRows(replicationLog, shortages)
         groups = LearnedRows(replicationLog, shortages)
         routes = LearnedRows(replicationLog, shortages) { [routeNews] key, _, _ in routeNews.add(key) }
-        entries = LearnedRows(replicationLog, shortages, ended: ended) { [entryCounts] key, old, new in
+        entries = LearnedRows(replicationLog, shortages, ended: ended) { [entryCounts, clientMoves] key, old, new in
             if let old, let new,
                 (old.isOwnedByEntry, old.host, old.charged) == (new.isOwnedByEntry, new.host, new.charged),
-                old.path == new.path, old.phase.hasEnded == new.phase.hasEnded
+                old.path == new.path, old.traits == new.traits, old.phase.hasEnded == new.phase.hasEnded
             {
                 return
             }
             entryCounts.change(key, old, by: -1)
             entryCounts.change(key, new, by: 1)
-            entryCounts.noteTakeover(of: key, from: old, to: new)
+            clientMoves.noteRecord(key, from: old, to: new)
         }
     }
 

@@ -51,8 +51,8 @@ package protocol FlowStateView: AnyObject, Sendable {
     func hasRivalRecords(of tuple: ConnectionTuple, sentBy port: Tag) -> Bool
     /// The port that owns the live record of a connection whose packets reach a device with this tuple.
     func owner(of tuple: ConnectionTuple, in device: Tag) -> Tag?
-    /// Whether a port owns the live record of any translated connection. Verdicts that depend on it have ``Tag/records(of:)``.
-    func hasRecords(of owner: Tag) -> Bool
+    /// Whether another port owns a live record of the clients with a ``Tag/clients(around:length:of:)``.
+    func hasOwners(of clients: Tag, besides owner: Tag) -> Bool
     /// Whether the zone of the port with this tunnel key is closed until it is restored. Verdicts that depend on it have the
     /// port's tag.
     func isRestoring(_ port: UInt32) -> Bool
@@ -89,7 +89,7 @@ extension FlowStateView {
     package func record(of tuple: ConnectionTuple, sentBy port: Tag) -> (key: EntryKey, value: EntryRecord)? { nil }
     package func hasRivalRecords(of tuple: ConnectionTuple, sentBy port: Tag) -> Bool { false }
     package func owner(of tuple: ConnectionTuple, in device: Tag) -> Tag? { nil }
-    package func hasRecords(of owner: Tag) -> Bool { false }
+    package func hasOwners(of clients: Tag, besides owner: Tag) -> Bool { false }
     package func isRestoring(_ port: UInt32) -> Bool { false }
     package func isCounted(_ tenant: Tag) -> Bool { false }
     package func hasRoomForEntries(of tenant: Tag) -> Bool { true }

@@ -25,10 +25,11 @@ import Wire
         let use = TranslationUse(
             zone: Wire.Tag(bits: 7), original: key.tuple, reply: delivered.reversed, isNew: false, isReturn: false)
         rows = [.translation(use), .connection(delivered, zone: Wire.Tag(bits: 8))]
-        let record = EntryRecord(
+        var record = EntryRecord(
             translated: delivered, label: TrackingLabel(isClient: true, peer: 100), phase: .open, lifetimeSeconds: 600,
             server: Wire.Tag(bits: 2), delivered: delivered, claimant: 1, host: Wire.Tag(bits: 3),
             charged: ConnectionOwner(tenant: Wire.Tag(bits: 4)), path: PackedPath(rows, after: key.tuple))
+        record.traits = .serverOwnsAddress
         var entries = NewLogEntries()
         table.set(RowStamps(origin: 1, offset: 1_700_000_000_000_000_000))
         _ = table.publish(key, record, used: Self.now, newEntries: &entries)
@@ -57,10 +58,13 @@ import Wire
         var (record, entries) = (try #require(table.record(key)?.value), NewLogEntries())
         record.label.peer = TrackingLabel.reservationPeer
         _ = table.publish(key, record, used: Self.now, newEntries: &entries)
-        #expect(table.hasRecords(of: key.owner))
+        let clients = Wire.Tag.clients(around: key.tuple.source, length: 24, of: router)
+        let otherPort = Wire.Tag(bits: 5)
+        #expect(table.clientMoves.takeNews().prefixes.contains(clients))
+        #expect(table.hasOwners(of: clients, besides: otherPort) && !table.hasOwners(of: clients, besides: key.owner))
         record.phase = .closed
         _ = table.publish(key, record, used: Self.now, newEntries: &entries)
-        #expect(!table.hasRecords(of: key.owner) && table.owner(of: key.tuple, in: router) == nil)
+        #expect(!table.hasOwners(of: clients, besides: otherPort) && table.owner(of: key.tuple, in: router) == nil)
     }
 
     @Test func `damaged records and queries are read or refused`() {

@@ -118,11 +118,10 @@ extension ConnectionCollector {
 
     private func evictionRank(of found: DatapathConnection, at port: PortIndex, _ batch: inout Batch) -> Int? {
         let entry = found.label.isClient && found.label.isReservation ? followingRows(found, at: port, &batch) : found
-        // Only streams have records.
         let sent = entry.label.isClient ? entry.tuple : entry.tuple.reversed
         let isStream =
             entry.tuple.ipProtocol == IPProtocol.udp
-            && state.liveRecord(of: sent, sentBy: batch.view.fabric.trackingID(of: port)) != nil
+            && state.liveRecord(of: sent, sentBy: batch.view.fabric.trackingID(of: port))?.value.isStream == true
         return Eviction.rank(entry.phase, isStream: isStream, idleNanoseconds: batch.now - min(batch.now, entry.used))
     }
 }

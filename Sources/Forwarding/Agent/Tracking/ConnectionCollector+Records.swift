@@ -48,7 +48,9 @@ extension ConnectionCollector {
     }
 
     /// Writes the record of a client's entry. Removes an entry that has lost its server, or that a new firewall denies.
-    func publish(_ found: DatapathConnection, _ batch: inout Batch) {
+    ///
+    /// - Parameter isStream: whether a UDP session has just proved to be more than a single exchange.
+    func publish(_ found: DatapathConnection, isStream: Bool = false, _ batch: inout Batch) {
         let (view, fabric) = (batch.view, batch.view.fabric)
         // A closed zone has only copies of records, or entries that a flush has let in.
         guard view.scope.hasRecords, batch.hasRows || !found.label.isReservation, let port = view.port(found.zone),
@@ -84,6 +86,12 @@ extension ConnectionCollector {
         }
         guard var record else { return }
         (record.phase, record.host) = (entry.phase, view.host)
+        record.traits.remove(.singleExchange)
+        if entry.tuple.ipProtocol == IPProtocol.udp, !isStream, !entry.label.isReservation,
+            known?.value.isStream != true
+        {
+            record.traits.insert(.singleExchange)
+        }
         record.lifetimeSeconds = UInt32(lifetime(of: entry, for: record.charged) / 1_000_000_000)
         // A restore prefers the newer of two records with one server's tuple. The rival's connection may have ended unseen.
         let rival = state.liveRecord(of: record.delivered.reversed, sentBy: record.server).flatMap {
@@ -121,11 +129,16 @@ extension ConnectionCollector {
             ? entry.label.peer : isPublished ? UInt32(view.scope.ownEntryNumber) : TrackingLabel.portClaimant
         let rows = path?.rows ?? [.connection(entry.tuple, zone: fabric.device(of: port))]
         let owner = fabric.owner(of: port, serving: server)
-        return EntryRecord(
+        var record = EntryRecord(
             translated: entry.translated, label: entry.label, phase: entry.phase,
             lifetimeSeconds: UInt32(lifetime(of: entry, for: owner) / 1_000_000_000),
             server: server.map(fabric.trackingID(of:)) ?? Tag(bits: 0), delivered: path?.delivered ?? entry.translated,
             claimant: claimant, host: view.host, charged: owner, path: PackedPath(rows, after: entry.tuple))
+        if fabric.has(entry.tuple.source, port, state) { record.traits.insert(.clientOwnsAddress) }
+        if let server, fabric.has(record.delivered.destination, server, state) {
+            record.traits.insert(.serverOwnsAddress)
+        }
+        return record
     }
 
     func end(_ record: StoredRecord, _ batch: inout Batch) {

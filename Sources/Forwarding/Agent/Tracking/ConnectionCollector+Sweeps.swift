@@ -14,8 +14,6 @@ extension ConnectionCollector {
     private static let reviewInterval: UInt64 = 30_000_000_000
     /// An entry's record is checked again once its last packet is so much newer.
     private static let refreshInterval: UInt64 = 1_500_000_000
-    /// A UDP session gets a record if it is used again after this time. Most are a single exchange.
-    private static let streamNanoseconds: UInt64 = 1_000_000_000
 
     func sweep(_ scope: TrackerSweep, _ progress: inout Progress, now: UInt64) {
         progress.nextSweep = now &+ Self.sweepInterval
@@ -46,7 +44,11 @@ extension ConnectionCollector {
                 let key = EntryKey(owner: batch.view.fabric.trackingID(of: port), entry.tuple)
                 let name = Tag.entry(key.tuple, sentBy: key.owner)
                 if scope == .all { seen.insert(name) }
-                if let known = state.record(key), !known.value.phase.hasEnded {
+                let known = state.record(key).flatMap { $0.value.phase.hasEnded ? nil : $0 }
+                let isSession = entry.tuple.ipProtocol == IPProtocol.udp && !entry.label.isDNS
+                if isSession, known?.value.isStream != true, progress.provesStream(name, used: entry.used) {
+                    publish(entry, isStream: true, &batch)
+                } else if let known {
                     if scope == .all || !entry.isCopied(by: known.value) || known.value.phase != entry.phase
                         || entry.used > known.used + Self.refreshInterval
                     {
@@ -54,14 +56,11 @@ extension ConnectionCollector {
                     }
                 } else if entry.tuple.ipProtocol == IPProtocol.tcp || entry.label.isReservation {
                     if !entry.phase.hasEnded, entry.phase.isAnswered { progress.young.append(entry) }
-                } else if !entry.label.isDNS {
-                    let first = progress.firstUse[name] ?? entry.used
-                    progress.firstUse[name] = first
-                    if entry.used >= first + Self.streamNanoseconds
-                        || withQuotas.contains(batch.view.owner(of: entry, at: port).tenant)
-                    {
-                        publish(entry, &batch)
-                    }
+                } else if isSession,
+                    mayClientMove(entry, from: port, &batch)
+                        || !withQuotas.isEmpty && withQuotas.contains(batch.view.owner(of: entry, at: port).tenant)
+                {
+                    publish(entry, &batch)
                 }
             }
         }
@@ -73,6 +72,18 @@ extension ConnectionCollector {
         progress.nextReview = now &+ max(wanted, min(count * 50_000, Self.reviewInterval))
         noticeFlush(inAllZones: true, now: now)
         endVanished(except: seen, now: now)
+    }
+
+    /// Whether a client's next packet may come in by another port. No barrier precedes that, so all its sessions need records.
+    private func mayClientMove(_ entry: DatapathConnection, from port: PortIndex, _ batch: inout Batch) -> Bool {
+        let fabric = batch.view.fabric
+        let record = fabric.ports[Int(port.value)]
+        guard record.isRouter else {
+            return entry.label.clientMAC != record.mac && !fabric.has(entry.tuple.source, port, state)
+        }
+        let hasPeers = batch.hasFailoverPeers[port] ?? !fabric.failoverPeers(of: port).isEmpty
+        batch.hasFailoverPeers[port] = hasPeers
+        return hasPeers
     }
 
     /// Removes an entry whose lifetime is over, and parks one that the table would drop too early. Returns whether it stays.
@@ -137,6 +148,17 @@ extension ConnectionCollector {
                 end(record, &batch)
             }
         }
+    }
+}
+
+extension ConnectionCollector.Progress {
+    /// Notes a use of a UDP session. Returns whether it is still in use after a second. Most are a single exchange.
+    fileprivate mutating func provesStream(_ session: Tag, used: UInt64) -> Bool {
+        guard let first = firstUse[session] else {
+            firstUse[session] = used
+            return false
+        }
+        return used >= first + 1_000_000_000
     }
 }
 

@@ -18,8 +18,7 @@ extension ConnectionCollector {
     }
 
     /// Gives up the entries whose connections other hosts have taken over. Sweeps would skip them, because they are idle.
-    func followTakeovers(now: UInt64) {
-        let keys = state.drainTakeovers()
+    func followTakeovers(_ keys: Set<EntryKey>, now: UInt64) {
         if keys.isEmpty { return }
         withBatch(now) { batch in
             let zones = batch.view.zonesByTrackingID(batch.view.keys.keys)

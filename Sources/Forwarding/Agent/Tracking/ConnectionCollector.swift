@@ -80,7 +80,7 @@ package final class ConnectionCollector: Sendable {
         var nextQuotaEviction: UInt64 = 0
         /// Connections without a record that the last sweep found. They get one if they outlive the next step.
         var young: [DatapathConnection] = []
-        /// When a sweep first saw each unpublished UDP session in use.
+        /// When a sweep first saw each UDP session in use that hasn't proved to be a stream.
         var firstUse: [Tag: UInt64] = [:]
         var barriers: [Barrier] = []
     }
@@ -98,6 +98,7 @@ package final class ConnectionCollector: Sendable {
         var urgent: [PeerID] = []
         var halfOpen = 0
         var claims = 0
+        var hasFailoverPeers: [PortIndex: Bool] = [:]
     }
 
     let tracker: any ConnectionTracker
@@ -198,9 +199,11 @@ package final class ConnectionCollector: Sendable {
             }
             noticeFlush(now: now)
             let deadline = advanceBarriers(&progress, now: now)
+            let moves = state.clientMoves.takeNews()
             if isIdle { return now + 8 * Self.stepInterval }
             publishYoung(&progress, now: now)
-            followTakeovers(now: now)
+            followTakeovers(moves.takeovers, now: now)
+            if !moves.prefixes.isEmpty { post(.invalidate(moves.prefixes)) }
             if now >= progress.nextSweep, !omissions.contains(.sweeps) {
                 let isDue = view.withLock { exchange(&$0.needsReview, with: false) } || now >= progress.nextReview
                 sweep(isDue ? .all : .active, &progress, now: now)

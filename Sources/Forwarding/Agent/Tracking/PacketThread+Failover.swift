@@ -34,6 +34,23 @@ extension PacketThread {
         return false
     }
 
+    /// The ports by which a packet's sender may have come in before.
+    func formerPorts(of key: FlowKey, at port: PortIndex) -> [PortIndex] {
+        let fabric = epoch.fabric
+        var ports = fabric.failoverPeers(of: port)
+        if case let record = fabric.ports[Int(port.value)], !record.isRouter {
+            let bridge = fabric.device(of: port)
+            let vlan = fabric.bridges[Int(record.device)].isVLANAware ? record.vlan : 0
+            // The bridge may learn of the move only by this packet.
+            let known = [
+                state.port(of: key.etherSource, vlan: vlan, bridge: bridge),
+                state.clientMoves.formerPort(of: .mac(key.etherSource, vlan: vlan, bridge: bridge)),
+            ]
+            ports += known.compactMap { $0.flatMap(fabric.port) }.filter { $0 != port && !ports.contains($0) }
+        }
+        return ports.filter { !simulator.has(key.ipSource, $0) }
+    }
+
     /// The record of the last simulated packet's connection, if the entry of another port owns it.
     private func movedConnection(of key: FlowKey, at port: PortIndex) -> StoredRecord? {
         guard epoch.tracking.hasRecords, !key.isSYN, !epoch.fabric.ports[Int(port.value)].isOutside else { return nil }

@@ -213,9 +213,10 @@ extension PacketThread {
                 && (packet.key.ipFragment == FragmentKind.first || packet.key.trackingMatch != nil)
         guard isOwned || isSuspect || isError else { return .nothing }
         let sent = FlowKey(query.tuple, from: packet.key.etherSource, to: packet.key.etherDestination)
-        query.hints = simulator.ownerHints(for: sent, at: port)
         // An error may come in by any uplink, although its connection hasn't moved.
-        for peer in isError ? [] : epoch.fabric.failoverPeers(of: port) where query.hints.count < EntryQuery.maxHints {
+        let formerPorts = isError ? [] : formerPorts(of: packet.key, at: port)
+        query.hints = simulator.ownerHints(for: sent, at: port)
+        for peer in formerPorts where query.hints.count < EntryQuery.maxHints {
             query.hints.append(EntryQuery.Hint(port: epoch.fabric.ports[Int(peer.value)].tunnelKey, query.tuple))
         }
         let isAnswered = collector?.answer(query, now: now).isEmpty == false

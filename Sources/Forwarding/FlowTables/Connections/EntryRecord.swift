@@ -14,6 +14,18 @@ package struct EntryKey: Hashable, Sendable {
 /// The replicated copy of an owner's conntrack entry, from which both ends' zones are restored. Only the owner's host writes it,
 /// except at a failover. No packet that a datapath can track is ever translated by it.
 package struct EntryRecord: Equatable, Sendable {
+    /// What only the owner's host can tell about the connection.
+    package struct Traits: OptionSet, Sendable {
+        package let rawValue: UInt8
+        package init(rawValue: UInt8) { self.rawValue = rawValue }
+
+        /// That end's address is its port's own, so the connection neither moves to another port nor ends with one.
+        package static let clientOwnsAddress = Self(rawValue: 1)
+        package static let serverOwnsAddress = Self(rawValue: 2)
+        /// A UDP session that has its record before it has proved to be a stream. A full table may evict it.
+        package static let singleExchange = Self(rawValue: 4)
+    }
+
     /// The tuple of requests after the entry's NAT.
     package var translated: ConnectionTuple
     package var label: TrackingLabel
@@ -27,6 +39,7 @@ package struct EntryRecord: Equatable, Sendable {
     package var host: Tag
     package var charged: ConnectionOwner
     package var path: PackedPath
+    package var traits: Traits = []
 
     package init(
         translated: ConnectionTuple, label: TrackingLabel, phase: TrackingPhase, lifetimeSeconds: UInt32, server: Tag,
@@ -39,6 +52,9 @@ package struct EntryRecord: Equatable, Sendable {
 
     /// Whether it only says whose connection a server's zone has accepted. Its key is the server's port and the delivered tuple.
     package var isClaim: Bool { label.isReservation && server.bits == 0 && path.bytes.isEmpty }
+
+    /// Whether it is a UDP session that was in use for longer than a second.
+    package var isStream: Bool { translated.ipProtocol == IPProtocol.udp && !traits.contains(.singleExchange) }
 
     /// Whether the connection is alive, and rows don't own it.
     package var isOwnedByEntry: Bool { !phase.hasEnded && !label.isReservation }
@@ -114,10 +130,18 @@ extension ByteReader {
 }
 
 extension Tag {
-    /// All records that a port owns.
+    /// The owners of the connections that a router translates for the clients in a prefix.
     ///
-    /// - Parameter owner: by ``Fabric/trackingID(of:)``.
-    package static func records(of owner: Tag) -> Tag { Tag(bits: mix(owner.bits, 0x7ec0_4d50_0000_0049)) }
+    /// - Parameter length: one of ``clientPrefixLengths(_:)``.
+    package static func clients(around address: IPAddress, length: Int, of router: Tag) -> Tag {
+        let network = Prefix(address, length: length).address
+        let hash = mix(network.high ^ 0x7ec0_4d50_0000_0049, network.low ^ 0x9e37_79b9_7f4a_7c15)
+        return Tag(bits: mix(hash ^ UInt64(length), router.bits))
+    }
+
+    package static func clientPrefixLengths(_ family: AddressFamily) -> [Int] {
+        family == .ipv4 ? [8, 16, 24, 32] : [16, 32, 64, 128]
+    }
 
     /// The record of the connection to which a port's packets with this tuple belong, in either role.
     ///

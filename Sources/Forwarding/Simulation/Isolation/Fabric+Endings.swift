@@ -5,6 +5,13 @@ import Topology
 import Wire
 
 extension Fabric {
+    /// Whether a workload's port has an address, configured or leased.
+    package func has(_ address: IPAddress, _ index: PortIndex, _ state: any FlowStateView) -> Bool {
+        let port = ports[Int(index.value)]
+        return !port.isRouter
+            && (owns(port, address) || state.leasedAddress(at: port.tag, family: address.family) == address)
+    }
+
     /// The flow state that ends when this fabric's topology becomes another. Connections were allowed for a machine, so
     /// the next one with its address must not inherit them.
     ///

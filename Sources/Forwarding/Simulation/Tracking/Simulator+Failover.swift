@@ -32,13 +32,18 @@ extension Simulator {
     }
 
     /// Whether the node has to compare each opening like the last simulated one with such connections.
-    mutating func failoverPeersHaveRecords(of port: PortIndex) -> Bool {
-        if verdict.translations.isEmpty { return false }
-        for peer in fabric.failoverPeers(of: port) {
-            let id = fabric.trackingID(of: peer)
-            if state.hasRecords(of: id) { return true }
-            verdict.tags.append(.records(of: id))
+    /// Otherwise narrows the verdict to a prefix of clients that have none.
+    mutating func hasClientMoved(to port: PortIndex) -> Bool {
+        let client = original.ipSource
+        guard let router = verdict.translations.first?.zone, !portRecords[Int(port.value)].isOutside, !has(client, port)
+        else { return false }
+        for length in Tag.clientPrefixLengths(client.family) {
+            let clients = Tag.clients(around: client, length: length, of: router)
+            if state.hasOwners(of: clients, besides: fabric.trackingID(of: port)) { continue }
+            verdict.mask.includeSource(prefix: length)
+            verdict.tags.append(clients)
+            return false
         }
-        return false
+        return true
     }
 }

@@ -176,7 +176,7 @@ extension Simulator {
                 if let obstacle = roundTripObstacle(from: port, delivery, commit) { return obstacle }
                 if meetsMovedConnection(at: port) { return .otherOwner }
                 guard admitsEntry(of: fabric.owner(of: port, serving: delivery.port), &tracking) else { return nil }
-                mayMeetMovedConnections = failoverPeersHaveRecords(of: port)
+                mayMeetMovedConnections = hasClientMoved(to: port)
             }
             (tracking.atSender, kind) = (.commit(commit), requestKind(from: port, delivery))
         }
@@ -261,12 +261,7 @@ extension Simulator {
         portRecords[Int(port.value)].isOutside && Transit.isEntry(original.ipDestination)
     }
 
-    /// Whether a workload's port has an address, configured or leased.
-    package mutating func has(_ address: IPAddress, _ index: PortIndex) -> Bool {
-        let port = portRecords[Int(index.value)]
-        return !port.isRouter
-            && (fabric.owns(port, address) || state.leasedAddress(at: port.tag, family: address.family) == address)
-    }
+    package func has(_ address: IPAddress, _ index: PortIndex) -> Bool { fabric.has(address, index, state) }
 
     /// The client's entry for the last simulated request; `nil` if one entry can't do its NAT.
     mutating func clientCommit(to delivery: Delivery, in zone: UInt16) -> TrackingCommit? {
