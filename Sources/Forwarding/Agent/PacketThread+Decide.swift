@@ -61,11 +61,15 @@ extension PacketThread {
             simulator.refuse(.notCaughtUp)
         }
         var simulations = 1
-        while !(reserveTuples(of: packet.key, at: port) && learnFromVerdict(thread, at: port)),
+        while !(reserveTuples(of: packet.key, at: port) && reserveFragmentsAtServer()
+            && learnFromVerdict(thread, at: port)),
             simulations < AgentLimits.translationAttempts
         {
             simulate(packet, at: port)
             simulations += 1
+        }
+        if case .awaitRestore(let closed)? = simulator.verdict.tracking?.task, holdsForRestore(packet, of: closed) {
+            return true
         }
         noteShortage()
         if simulator.verdict.wait != nil {

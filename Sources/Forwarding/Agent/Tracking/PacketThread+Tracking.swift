@@ -153,6 +153,8 @@ extension PacketThread {
             guard let pass = packet.key.trackingPass else {
                 if case .exterior(let port)? = epoch.ingress(packet.key.inPort) {
                     decide(kept: packet, at: port, .again(since: now, times: 0), thread)
+                } else {
+                    packet.parsed { receive($0, .again(since: now, times: 0), thread) }
                 }
                 continue
             }
@@ -247,8 +249,9 @@ extension PacketThread {
     ///
     /// - Returns: false if another connection has its source port. Simulate again.
     func reserveTuples(of key: FlowKey, at port: PortIndex) -> Bool {
-        guard !simulator.verdict.translations.isEmpty, let collector else { return true }
-        let begins = key.isSYN || simulator.verdict.translations.contains(where: \.isNew)
+        let isTranslated = !simulator.verdict.translations.isEmpty
+        guard isTranslated || simulator.isFragmentedDatagram, let collector else { return true }
+        let begins = key.isSYN || simulator.verdict.translations.contains(where: \.isNew) || !isTranslated
         let lacksEntry =
             key.trackingPass != nil && key.trackingMatch == nil && key.tcpFlags & (TCPFlags.fin | TCPFlags.rst) == 0
         guard begins || lacksEntry, key.trackingPass != nil || key.ipFragment == FragmentKind.first,
@@ -262,7 +265,7 @@ extension PacketThread {
             DatapathConnection(zone: zone, tuple, translated: translated, label, used: now), now: now)
         {
             reservedLabel = label
-        } else if begins {
+        } else if begins, isTranslated {
             simulator.takenPorts.append(translated.sourcePort)
             simulator.refuse(.portsExhausted)
             return false
@@ -276,66 +279,5 @@ extension PacketThread {
             let entry = collector?.tracker.find(tuple, in: zone, now: now)
         else { return false }
         return entry.translated != translated
-    }
-
-    // MARK: - Collisions at servers
-
-    /// Does the task of the last simulated arrival. Returns false if the packet has been held or decided anew.
-    func performArrivalTask(_ packet: borrowing UpcallPacket, _ thread: any DatapathThread) -> Bool {
-        guard let collector, let task = simulator.verdict.tracking?.task else { return true }
-        switch task {
-        case .awaitRestore(let port): return !holdsForRestore(packet, of: port)
-        case .removeServerEntry:
-            guard let zone = packet.key.trackingPass?.zone else { break }
-            collector.replaceServerEntry(packet.key.tuple, in: zone, now: now)
-        case .changeSourcePort(let server, .reserved):
-            if reopensByRows(packet, to: server, thread) { return false }
-            simulator.refuse(.portsExhausted)
-        case .changeSourcePort(let server, let kind):
-            let port = collector.changeSourcePort(
-                of: packet.key, simulator.ownerHints(for: packet.key.reply, at: server),
-                isPublished: kind == .published,
-                serverKey: epoch.fabric.ports[Int(server.value)].tunnelKey, now: now)
-            if let port {
-                simulator.simulateResent(SimulatedPacket(packet.key), as: kind, from: port, to: server)
-            } else {
-                simulator.refuse(.portsExhausted)
-            }
-        }
-        return true
-    }
-
-    /// Decides a returned request again, as its client sent it, and without the source port that it had.
-    private func reopensByRows(_ packet: borrowing UpcallPacket, to server: PortIndex, _ thread: any DatapathThread)
-        -> Bool
-    {
-        guard case (let client, var request)? = simulator.sender(of: packet.key, to: server),
-            let number = epoch.number(of: client)
-        else { return false }
-        let zone = epoch.tracking.zones[epoch.fabric.tag(client)]
-        let reservation = zone.flatMap { collector?.tracker.find(request.tuple, in: $0, now: now) }
-        if let reservation { request.etherSource = reservation.label.clientMAC }
-        // A verdict that waits for the client's MAC lists no rows.
-        let life = simulator.verdict.translations.first.flatMap { state.life(of: $0) }
-        guard life != nil || reservation != nil, packet.key.isSYN || life?.isAnswered != true else { return false }
-        var original = packet.owned()
-        original.bytes.withUnsafeMutableBytes { bytes in
-            let rewriter = FrameRewriter(
-                bytes, layout: packet.layout, partialChecksum: packet.offload.hasPartialChecksum)
-            var mask = FlowMask()
-            for field in [FlowField.etherSource, .etherDestination] { mask.include(field) }
-            rewriter.setEthernet(request, mask.bits)
-            rewriter.setTuple(request.tuple)
-        }
-        original.key = FlowKey()
-        original.key.inPort = number.value
-        if let zone {
-            original.key.recirculationID = TrackingPass(.sent, zone: zone).id
-            original.key.trackingMatch = TrackingMatch(
-                TrackingLabel(isClient: true, peer: TrackingLabel.reservationPeer), isReply: false)
-        }
-        simulator.takenPorts = [packet.key.sourcePort]
-        decide(kept: original, at: client, .last, thread)
-        return true
     }
 }

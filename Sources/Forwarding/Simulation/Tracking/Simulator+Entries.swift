@@ -49,7 +49,10 @@ extension Simulator {
     /// The client's reservation for the last simulated packet; `nil` if it needs none.
     package var reservation: (tuple: ConnectionTuple, translated: ConnectionTuple, label: TrackingLabel)? {
         mutating get {
-            guard let delivery = reservedDelivery, original.ipFragment != FragmentKind.later, !original.hasVLAN,
+            // The later, smaller datagrams of a fragmented session must not get an entry beside its rows.
+            let isPlain = verdict.translations.isEmpty && isFragmentedDatagram && verdict.beginsConnection
+            guard let delivery = isPlain ? soleDelivery : reservedDelivery, original.ipFragment != FragmentKind.later,
+                !original.hasVLAN,
                 original.ipProtocol == IPProtocol.tcp || original.ipProtocol == IPProtocol.udp
             else { return nil }
             var label = TrackingLabel(isClient: true, peer: TrackingLabel.reservationPeer)

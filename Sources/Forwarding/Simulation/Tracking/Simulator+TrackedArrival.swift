@@ -54,12 +54,13 @@ extension Simulator {
         let relayed = scope.hasRecords ? TunnelKeys.Tracked.reply.rawValue : 0
         arrive(
             at: index.value, key: kind.isArbitrated ? tunnelKey ^ kind.rawValue | relayed : tunnelKey)
+        let host = scope.entryHosts[IPAddress(high: key.tunnelSourceWords.0, low: 0, family: .ipv4)]
+        if kind == .reserved, key.ipFragment == FragmentKind.first { return arriveFragmented(at: index, from: host) }
         guard verdict.outputs.first?.destination == .local(index), key.isTrackable else { return }
         guard let zone = scope.zones[port.tag] else {
             if kind == .reply { deliverWithoutEntry(packet, to: index) }
             return
         }
-        let host = scope.entryHosts[IPAddress(high: key.tunnelSourceWords.0, low: 0, family: .ipv4)]
         let step = arrivalStep(kind, key, at: index, zone, from: host?.number ?? 0)
         if case .lookUp(let pass) = step, pass.kind.isRequest {
             verdict.mask.bits.tunnelSourceWords.0 = 0xffff_ffff << 32
@@ -152,7 +153,7 @@ extension Simulator {
         verdict.tracking = tracking
     }
 
-    private mutating func sendBack(from port: PortIndex, _ pass: TrackingPass) {
+    mutating func sendBack(from port: PortIndex, _ pass: TrackingPass) {
         let kind: TunnelKeys.Tracked =
             pass.kind == .published ? .published : pass.kind == .reserved ? .reserved : .shared
         if pass.entryHost == scope.ownEntryNumber { return reportCollision(at: port, kind) }

@@ -74,7 +74,7 @@ extension Simulator {
         }
     }
 
-    mutating func awaitRestore(of port: PortIndex) {
+    package mutating func awaitRestore(of port: PortIndex) {
         refuse(.notCaughtUp)
         verdict.tracking = Tracking(task: .awaitRestore(port))
     }
@@ -212,7 +212,7 @@ extension Simulator {
     }
 
     /// Why a port can't be the other end of an entry's connection.
-    private mutating func zoneObstacle(at index: PortIndex) -> TrackingObstacle? {
+    mutating func zoneObstacle(at index: PortIndex) -> TrackingObstacle? {
         guard fabric.isTrackable(index) else { return .port }
         let port = portRecords[Int(index.value)]
         guard port.attachment == .remote else {

@@ -48,6 +48,8 @@ package struct Tracking: Sendable {
         case changeSourcePort(server: PortIndex, TunnelKeys.Tracked)
         /// Remove the server's entry, which an earlier connection has left behind.
         case removeServerEntry
+        /// The packet is a first fragment, which no lookup can carry. Reserve its tuple in the server's zone, or return it.
+        case reserveTuple(server: PortIndex, TrackingPass)
     }
 
     /// The step in the sender's zone, before the packet changes.

@@ -132,7 +132,7 @@ extension TrackingWorld {
                 new.tuple.sourcePort = nextPort
                 if new.client.isOutside { new.tuple.source = new.tuple.source.advanced(by: 8) }
                 let count = connections.count
-                open(new, packets: 0)
+                open(new, packets: 0, mayFragment: false)
                 while connections.count > count, violation == nil { advance(count, mayFragment: false) }
                 _ = finished.popLast()
             }

@@ -49,6 +49,8 @@ package final class TrackingWorld {
         /// The packets still to be sent, last first.
         var script: [(flags: UInt8, isReply: Bool)] = []
         var phase = TrackingPhase.synSent
+        /// Whether all its requests are fragmented.
+        var isAlwaysLarge = false
         var opened: UInt64 = 0
         var lastPacket: UInt64 = 0
         /// The parts of its handshake that only a crashed host knew of, and that no packet has repeated since.
@@ -219,13 +221,16 @@ package final class TrackingWorld {
         open(new, packets: pick([0, 2, 2, 30]))
     }
 
-    func open(_ planned: Connection, packets: Int) {
+    func open(_ planned: Connection, packets: Int, mayFragment: Bool = true) {
         var new = planned
         (new.seen, new.excuse, new.lostMilestones, new.hasLostClaim) = (nil, nil, [], false)
         guard new.service == openPort || !isGuarded(new.servers[0]) else {
             return expectNothing(new.tuple, Self.syn, from: new.client, to: new.servers[0])
         }
-        let frames = [frame(new.tuple, Self.syn, from: new.client, to: new.servers[0])]
+        new.isAlwaysLarge = mayFragment && !new.isTCP && new.tuple.family == .ipv4 && pick(0..<8) == 0
+        let whole = frame(
+            new.tuple, Self.syn, from: new.client, to: new.servers[0], bytes: new.isAlwaysLarge ? 1200 : 0)
+        let frames = new.isAlwaysLarge ? Frame.fragments(whole, size: 1000) : [whole]
         let arrivals = deliver(frames, of: &new, from: new.client)
         for rival in connections where arrivals.contains(where: { $0 == rival.seen ?? (new.client, new.tuple) }) {
             if let reason = excuse(for: rival) { abandon(rival, reason) }
@@ -263,7 +268,8 @@ package final class TrackingWorld {
         guard let (server, seen) = one.seen else { return }
         let (sender, receiver) = isReply ? (server, one.client) : (one.client, server)
         let (sent, wanted) = isReply ? (seen.reversed, one.tuple.reversed) : (one.tuple, seen)
-        let isLarge = mayFragment && !one.isTCP && sent.family == .ipv4 && pick(0..<25) == 0
+        let isLarge =
+            one.isAlwaysLarge && !isReply || mayFragment && !one.isTCP && sent.family == .ipv4 && pick(0..<25) == 0
         let whole = frame(sent, flags, from: sender, to: receiver, bytes: isLarge ? 1200 : 0)
         // TCP repeats neither a reset nor the last ACK.
         let isLast = one.isTCP && one.script.isEmpty

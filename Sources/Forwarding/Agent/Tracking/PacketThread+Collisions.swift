@@ -1,0 +1,109 @@
+// SPDX-License-Identifier: Apache-2.0
+import Datapath
+import Fabric
+import FlowState
+import FlowTables
+import Simulation
+import Topology
+import Wire
+
+/// Requests whose tuple a connection of another owner may have at their server.
+extension PacketThread {
+    /// Has the server's zone reserve the tuple of the last simulated datagram, if that begins a session in fragments.
+    ///
+    /// - Returns: false if another connection has its source port. Simulate again.
+    func reserveFragmentsAtServer() -> Bool {
+        guard simulator.isFragmentedDatagram, let use = simulator.verdict.translations.last else { return true }
+        // The session's first datagram may have been lost.
+        let isYoung = state.life(of: use).map {
+            !$0.isAnswered && now < $0.created + AgentLimits.youngSessionNanoseconds
+        }
+        guard use.isNew || isYoung == true, let (server, tuple) = simulator.requestServerReservation(), use.isNew else {
+            return true
+        }
+        if state.isRestoring(epoch.fabric.ports[Int(server.value)].tunnelKey) {
+            simulator.awaitRestore(of: server)
+            return true
+        }
+        if reserve(tuple, atServer: server) { return true }
+        simulator.takenPorts.append(tuple.sourcePort)
+        simulator.refuse(.portsExhausted)
+        return false
+    }
+
+    /// Returns false if another connection has the tuple. Refuses the last simulated packet if the table has no room.
+    private func reserve(_ tuple: ConnectionTuple, atServer server: PortIndex) -> Bool {
+        let port = epoch.fabric.ports[Int(server.value)]
+        guard let tracker = collector?.tracker, let zone = epoch.tracking.zones[port.tag] else { return true }
+        if let entry = tracker.find(tuple, in: zone, now: now) { return entry.label.isReservation }
+        guard state.hasRoomForEntries(of: port.tenant) else {
+            simulator.refuse(for: Shortage(.conntrack, of: port.tenant), of: ConnectionOwner(tenant: port.tenant))
+            return true
+        }
+        let label = TrackingLabel(isClient: false, peer: TrackingLabel.reservationPeer)
+        return tracker.add(DatapathConnection(zone: zone, tuple, translated: tuple, label, used: now), now: now)
+    }
+
+    /// Does the task of the last simulated arrival. Returns false if the packet has been held or decided anew.
+    func performArrivalTask(_ packet: borrowing UpcallPacket, _ thread: any DatapathThread) -> Bool {
+        guard let collector, let task = simulator.verdict.tracking?.task else { return true }
+        switch task {
+        case .awaitRestore(let port): return !holdsForRestore(packet, of: port)
+        case .removeServerEntry:
+            guard let zone = packet.key.trackingPass?.zone else { break }
+            collector.replaceServerEntry(packet.key.tuple, in: zone, now: now)
+        case .reserveTuple(let server, let pass):
+            if !reserve(packet.key.tuple, atServer: server) {
+                simulator.simulateReturned(SimulatedPacket(packet.key), from: server, pass)
+            }
+        case .changeSourcePort(let server, .reserved):
+            if reopensByRows(packet, to: server, thread) { return false }
+            simulator.refuse(.portsExhausted)
+        case .changeSourcePort(let server, let kind):
+            let port = collector.changeSourcePort(
+                of: packet.key, simulator.ownerHints(for: packet.key.reply, at: server),
+                isPublished: kind == .published,
+                serverKey: epoch.fabric.ports[Int(server.value)].tunnelKey, now: now)
+            if let port {
+                simulator.simulateResent(SimulatedPacket(packet.key), as: kind, from: port, to: server)
+            } else {
+                simulator.refuse(.portsExhausted)
+            }
+        }
+        return true
+    }
+
+    /// Decides a returned request again, as its client sent it, and without the source port that it had.
+    private func reopensByRows(_ packet: borrowing UpcallPacket, to server: PortIndex, _ thread: any DatapathThread)
+        -> Bool
+    {
+        guard case (let client, var request)? = simulator.sender(of: packet.key, to: server),
+            let number = epoch.number(of: client)
+        else { return false }
+        let zone = epoch.tracking.zones[epoch.fabric.tag(client)]
+        let reservation = zone.flatMap { collector?.tracker.find(request.tuple, in: $0, now: now) }
+        if let reservation { request.etherSource = reservation.label.clientMAC }
+        // A verdict that waits for the client's MAC lists no rows.
+        let life = simulator.verdict.translations.first.flatMap { state.life(of: $0) }
+        guard life != nil || reservation != nil, packet.key.isSYN || life?.isAnswered != true else { return false }
+        var original = packet.owned()
+        original.bytes.withUnsafeMutableBytes { bytes in
+            let rewriter = FrameRewriter(
+                bytes, layout: packet.layout, partialChecksum: packet.offload.hasPartialChecksum)
+            var mask = FlowMask()
+            for field in [FlowField.etherSource, .etherDestination] { mask.include(field) }
+            rewriter.setEthernet(request, mask.bits)
+            rewriter.setTuple(request.tuple)
+        }
+        original.key = FlowKey()
+        original.key.inPort = number.value
+        if let zone, packet.key.isTrackable {
+            original.key.recirculationID = TrackingPass(.sent, zone: zone).id
+            original.key.trackingMatch = TrackingMatch(
+                TrackingLabel(isClient: true, peer: TrackingLabel.reservationPeer), isReply: false)
+        }
+        simulator.takenPorts = [packet.key.sourcePort]
+        decide(kept: original, at: client, .last, thread)
+        return true
+    }
+}

@@ -1,0 +1,51 @@
+// SPDX-License-Identifier: Apache-2.0
+import Fabric
+import FlowTables
+import Topology
+import Wire
+
+/// UDP sessions that begin with a fragmented datagram. Fragments bypass the zones, so the server's node does what a lookup and a
+/// commit do for other requests that rows translate.
+extension Simulator {
+    /// Whether the last simulated packet is a datagram that leaves in fragments, or the first of these.
+    package var isFragmentedDatagram: Bool {
+        mutating get {
+            original.ipProtocol == IPProtocol.udp && original.ipFragment != FragmentKind.later
+                && (original.ipFragment == FragmentKind.first || verdict.fragmentSize > 0)
+        }
+    }
+
+    /// Asks a remote server's host to reserve the tuple of the last simulated request.
+    ///
+    /// - Returns: the server and that tuple if the server is local.
+    package mutating func requestServerReservation() -> (server: PortIndex, tuple: ConnectionTuple)? {
+        guard scope.hasRecords, let delivery = reservedDelivery, !delivery.key.hasVLAN,
+            zoneObstacle(at: delivery.port) == nil
+        else { return nil }
+        guard case .remote(let host, let key) = verdict.outputs[0].destination else {
+            return (delivery.port, delivery.key.tuple)
+        }
+        verdict.outputs[0].destination = .remote(host, key: key | TunnelKeys.Tracked.reserved.rawValue)
+        verdict.isCacheable = false
+        return nil
+    }
+
+    mutating func arriveFragmented(at server: PortIndex, from host: TrackingScope.EntryHost?) {
+        verdict.isCacheable = false
+        // The port's new host couldn't return a relayed request to its sender.
+        guard verdict.outputs.first?.destination == .local(server) else { return refuse(verdict.drop ?? .notHere) }
+        guard let host, let zone = scope.zones[fabric.tag(server)] else { return }
+        if state.isRestoring(portRecords[Int(server.value)].tunnelKey) { return awaitRestore(of: server) }
+        let pass = TrackingPass(.reserved, zone: zone, entryHost: host.number)
+        verdict.tracking = Tracking(task: .reserveTuple(server: server, pass))
+    }
+
+    /// Simulates a request whose tuple is taken at its server, on its way back to the sender's host.
+    package mutating func simulateReturned(
+        _ packet: borrowing SimulatedPacket, from server: PortIndex, _ pass: TrackingPass
+    ) {
+        begin(packet)
+        sendBack(from: server, pass)
+        finish()
+    }
+}
