@@ -24,6 +24,8 @@ final class EndedRows: Sendable {
         var nextExpiry: UInt64 = 0
     }
     private let state = Mutex(State())
+    /// Whether a row belongs to a live record, which tells workloads with one address apart.
+    let hasRecord = Hook<@Sendable (EndingSet.Row) -> Bool>()
     /// The time of the latest ending. Rows that began later need no lookup.
     private let latest = Atomic<UInt64>(0)
 
@@ -115,16 +117,19 @@ extension StateTable {
     /// flows to decide again.
     package func end(_ endings: Set<Ending>, now: UInt64) -> Set<Tag> {
         if endings.isEmpty { return [] }
-        let set = EndingSet(endings)
+        var set = EndingSet(endings)
+        // From here on, no ended record is merged.
+        ended.add(endings, now: now)
+        set.spared = endRecords(set, now: now)
         // Other hosts may not know a young translation. They may have an earlier one with its tuple, to another server.
-        let young = translations.list(limit: Int(StateLimits.endedLookedAt)) {
+        let young = translations.list(limit: Int(StateLimits.endedLookedAt)) { [set] in
             (!$0.life.isShared || now < $0.life.created + StateLimits.endedGraceMilliseconds * 1_000_000)
                 && set.ends($0.original, server: $0.reply.source, in: $0.zone)
         }
         let tuples = young.filter {
             $0.original.ipProtocol == IPProtocol.tcp && $0.original.destination != $0.reply.source
         }
-        ended.add(endings, earlier: tuples.map { (Ending($0.original, in: $0.zone), $0.stamp.milliseconds) }, now: now)
+        ended.add([], earlier: tuples.map { (Ending($0.original, in: $0.zone), $0.stamp.milliseconds) }, now: now)
         replicationLog.journalBell.ring()
         var gone: [Tag] = []
         // Release the locks after each step, because packets wait for them.
@@ -137,23 +142,34 @@ extension StateTable {
         while let place = next {
             next = translations.state.withLock { $0.table.end(set, from: place, looking: step, now: now, &gone) }
         }
-        let addresses = Set(endings.map(\.address))
-        let records = records { key, record in
-            let ends = [key.tuple.source, key.tuple.destination, record.delivered.source, record.delivered.destination]
-            return (addresses.contains(nil) || ends.contains(where: addresses.contains))
-                && key.isEnded(record) { set.ends($0, $1, in: $2) }
-        }
-        for record in records { _ = entries.forget(record.key, now: now) }
         for ending in endings {
             if let client = ending.address { _ = affinities.forget(.init(client: client, pool: ending.zone), now: now) }
         }
         return Set(gone)
     }
 
+    /// Returns the rows that have an ended address, but belong to another workload's connection by their record.
+    private func endRecords(_ endings: EndingSet, now: UInt64) -> Set<EndingSet.Row> {
+        let addresses = Set(endings.all.map(\.address))
+        let candidates = records { key, record in
+            let ends = [key.tuple.source, key.tuple.destination, record.delivered.source, record.delivered.destination]
+            if ends.contains(where: addresses.contains) { return true }
+            return addresses.contains(nil) && key.isEnded(record, endings.ends)
+        }
+        var spared: Set<EndingSet.Row> = []
+        for record in candidates {
+            if record.key.isEnded(record.value, endings.ends) {
+                _ = entries.forget(record.key, now: now)
+            } else {
+                spared.formUnion(record.reservedRows)
+            }
+        }
+        return spared
+    }
+
     /// Whether a row that was last used at some time belongs to a workload that is gone.
     package func hasEnded(_ row: PathRow, used: UInt64, now: UInt64) -> Bool {
-        let server = if case .translation(let use) = row { use.reply.source } else { row.tuple.destination }
-        return ended.refuses(row.tuple.source, server, in: row.zone, stamp: .none, age: now - min(now, used), now: now)
+        ended.refuses(row.tuple.source, row.server, in: row.zone, stamp: .none, age: now - min(now, used), now: now)
     }
 
     /// Whether a connection was ended by command in the last days.

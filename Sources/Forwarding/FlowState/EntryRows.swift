@@ -43,11 +43,18 @@ extension EntryKey: LearnedKey {
         ~Tag.entry(tuple, sentBy: owner).bits
     }
 
-    func isEnded(_ value: EntryRecord, _ ends: (IPAddress, IPAddress, _ zone: Tag) -> Bool) -> Bool {
-        value.path.rows(after: tuple).contains { row in
-            let server = if case .translation(let use) = row { use.reply.source } else { row.tuple.destination }
-            return ends(row.tuple.source, server, row.zone)
-                || ends(row.tuple.source, server, Ending(row.tuple, in: row.zone).zone)
+    /// An end that has its port's own address ends only with that port. Another workload may have the same address.
+    package func isEnded(_ value: EntryRecord, _ ends: (IPAddress, IPAddress, _ zone: Tag) -> Bool) -> Bool {
+        var owned: [(address: IPAddress, port: Tag)] = []
+        if value.traits.contains(.clientOwnsAddress) { owned.append((tuple.source, owner)) }
+        if value.traits.contains(.serverOwnsAddress) { owned.append((value.delivered.destination, value.server)) }
+        if owned.contains(where: { ends($0.address, $0.address, $0.port) }) { return true }
+        func unlessOwned(_ address: IPAddress) -> IPAddress {
+            owned.contains { $0.address == address } ? Prefix.all(address.family).address : address
+        }
+        return value.path.rows(after: tuple).contains { row in
+            ends(unlessOwned(row.tuple.source), unlessOwned(row.server), row.zone)
+                || ends(row.tuple.source, row.server, Ending(row.tuple, in: row.zone).zone)
         }
     }
 

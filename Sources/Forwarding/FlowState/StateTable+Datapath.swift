@@ -17,6 +17,12 @@ package struct StoredRecord: Sendable {
     init(_ row: LearnedRows<EntryKey>.Row) { (key, value, stamp, used) = (row.key, row.value, row.stamp, row.used) }
 
     package var rows: [PathRow] { value.path.rows(after: key.tuple) }
+
+    /// The rows that carry the connection, if it is alive and no entry owns it.
+    var reservedRows: [EndingSet.Row] {
+        guard value.label.isReservation, !value.phase.hasEnded else { return [] }
+        return rows.map { EndingSet.Row($0.tuple, server: $0.server, in: $0.zone) }
+    }
 }
 
 /// Where new connections of a host's datapath must wait, be counted or be refused.

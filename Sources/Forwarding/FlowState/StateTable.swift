@@ -76,6 +76,10 @@ package final class StateTable: FlowStateView {
             entryCounts.change(key, new, by: 1)
             clientMoves.noteRecord(key, from: old, to: new)
         }
+        ended.hasRecord.set { [unowned entries] row in
+            let found = entries.entry(secondaryKey: EntryKey.secondaryKey(of: row.tuple, in: row.zone))
+            return found.map(StoredRecord.init)?.reservedRows.contains(row) == true
+        }
     }
 
     /// The list of tables. Stamps, expiry, replication, comparison and the journal reach every table through it.

@@ -108,7 +108,12 @@ extension TrackedRows {
         func isEnded(in zone: Tag) -> Bool {
             ended.refuses(client, server, in: zone, stamp: row.stamp, age: row.age, now: now)
         }
-        if isEnded(in: row.key.zone) || isEnded(in: Ending(row.key.tuple, in: row.key.zone).zone) { return .none }
+        if isEnded(in: row.key.zone),
+            ended.hasRecord.closure?(EndingSet.Row(row.key.tuple, server: server, in: row.key.zone)) != true
+        {
+            return .none
+        }
+        if isEnded(in: Ending(row.key.tuple, in: row.key.zone).zone) { return .none }
         let known = record(row.key)
         news.formUnion(merge(row, now: now))
         if let known, known.stamp == row.stamp, known.life.milestones == row.milestones,

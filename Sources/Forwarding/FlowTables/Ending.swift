@@ -3,6 +3,7 @@ import Wire
 
 /// An address of a zone whose machine is gone, so that its flow state ends.
 package struct Ending: Hashable, Sendable {
+    /// A device, a pool, or the ``Fabric/trackingID(of:)`` of the port that had the address.
     package var zone: Tag
     /// `nil`: all addresses, because the zone's device is gone.
     package var address: IPAddress?
@@ -20,7 +21,20 @@ package struct Ending: Hashable, Sendable {
 
 /// Endings that a table is searched for.
 package struct EndingSet: Sendable {
+    /// A connection in one device.
+    package struct Row: Hashable, Sendable {
+        package var tuple: ConnectionTuple
+        package var server: IPAddress
+        package var zone: Tag
+
+        package init(_ tuple: ConnectionTuple, server: IPAddress, in zone: Tag) {
+            (self.tuple, self.server, self.zone) = (tuple, server, zone)
+        }
+    }
+
     package let all: Set<Ending>
+    /// Rows of another workload with an ended address.
+    package var spared: Set<Row> = []
     private let zones: Set<Tag>
 
     package init(_ all: Set<Ending>) {
@@ -30,7 +44,9 @@ package struct EndingSet: Sendable {
 
     /// - Parameter server: the real destination, if that of `tuple` is translated.
     package func ends(_ tuple: ConnectionTuple, server: IPAddress? = nil, in zone: Tag) -> Bool {
-        ends(tuple.source, server ?? tuple.destination, in: zone) || zones.contains(.connection(tuple, zone: zone))
+        let row = Row(tuple, server: server ?? tuple.destination, in: zone)
+        return ends(tuple.source, row.server, in: zone) && !spared.contains(row)
+            || zones.contains(.connection(tuple, zone: zone))
     }
 
     /// Whether a connection between two addresses ends.

@@ -250,6 +250,7 @@ import Wire
     @Test func `connections end with their machine, in its own tenant only`() throws {
         let zones: Set<Wire.Tag> = [
             .bridge(DevicePath(tenant: "acme", name: "lan")), .router(DevicePath(tenant: "acme", name: "gw")),
+            host.fabric.trackingID(of: try #require(PortPath("acme/lan/shut").flatMap(host.fabric.port))),
         ]
         let changes: [(inout Topology, PortPath) -> Void] = [
             { $0.ports[$1] = nil }, { $0.ports[$1]?.tunnelKey = 0x7777 }, { $0.ports[$1]?.attachment = .none },

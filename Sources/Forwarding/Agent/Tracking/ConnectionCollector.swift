@@ -240,9 +240,27 @@ package final class ConnectionCollector: Sendable {
         progress.withLock { _ in
             withBatch(now) { batch in
                 visit(.all, &batch) { entry, batch in
-                    guard let port = before.port(entry.zone) else { return }
-                    // The record may be that of an earlier connection to another server, which the endings don't cover.
-                    if entry.isEnded(by: ended, addresses, at: port, fabric, &simulator) { remove(entry, &batch) }
+                    guard let port = before.port(entry.zone), entry.mayBeEnded(by: ended, addresses, at: port, fabric)
+                    else { return }
+                    guard entry.label.isClient else { return remove(entry, &batch) }
+                    // The stored record may be that of an earlier connection to another server, which the endings don't cover.
+                    var record = makeRecord(of: entry, at: port, nil, before)
+                    if case .delivered(let path) = entry.route(from: port, &simulator) {
+                        record = makeRecord(of: entry, at: port, path, before)
+                    } else if let known = self.record(of: entry, at: port, before) {
+                        record = known.value
+                    } else if ended.ends(entry.tuple, server: entry.translated.destination, in: fabric.device(of: port))
+                    {
+                        return remove(entry, &batch)
+                    }
+                    if EntryKey(owner: fabric.trackingID(of: port), entry.tuple).isEnded(record, ended.ends) {
+                        remove(entry, &batch)
+                    } else if record.path.rows(after: entry.tuple).contains(where: {
+                        ended.ends($0.tuple, server: $0.server, in: $0.zone)
+                    }) {
+                        // Rows and the server's entry can't tell which of two workloads with this address they serve.
+                        publish(entry, &batch)
+                    }
                 }
             }
         }
@@ -274,24 +292,18 @@ extension DatapathConnection {
         simulator.path(of: tuple, translated: translated, label, from: port)
     }
 
+    /// A quick test that spares most entries a simulation. For a server's entry, there is no better one.
+    ///
     /// - Parameter addresses: those of the endings.
-    fileprivate func isEnded(
-        by endings: EndingSet, _ addresses: Set<IPAddress?>, at port: PortIndex, _ fabric: Fabric,
-        _ simulator: inout Simulator
+    fileprivate func mayBeEnded(
+        by endings: EndingSet, _ addresses: Set<IPAddress?>, at port: PortIndex, _ fabric: Fabric
     ) -> Bool {
         if endings.ends(tuple, server: translated.destination, in: fabric.device(of: port)) { return true }
         guard label.isClient else { return false }
-        // Most entries need no simulation. Behind a floating IP, the server has another address.
-        if !addresses.contains(nil), !addresses.contains(translated.destination),
-            fabric.port(ofKey: label.peer).map({ fabric.owns(fabric.ports[Int($0.value)], translated.destination) })
-                ?? label.isReservation
-        {
-            return false
-        }
-        guard case .delivered(let path) = route(from: port, &simulator) else { return false }
-        return path.rows.contains {
-            endings.ends($0.tuple, in: $0.zone) || endings.ends($0.tuple, server: translated.destination, in: $0.zone)
-        }
+        if [nil, tuple.source, translated.destination].contains(where: addresses.contains) { return true }
+        // Behind a floating IP, the server has another address.
+        guard let server = fabric.port(ofKey: label.peer) else { return !label.isReservation }
+        return !fabric.owns(fabric.ports[Int(server.value)], translated.destination)
     }
 }
 

@@ -7,6 +7,11 @@ package enum PathRow: Sendable, Equatable {
     case connection(ConnectionTuple, zone: Tag)
     case translation(TranslationUse)
 
+    /// The destination of requests behind the device.
+    package var server: IPAddress {
+        if case .translation(let use) = self { use.reply.source } else { tuple.destination }
+    }
+
     package var zone: Tag {
         switch self {
         case .connection(_, let zone): zone

@@ -40,6 +40,7 @@ extension Fabric {
                 lost += [AddressFamily.ipv4, .ipv6].compactMap { state.leasedAddress(at: port, family: $0) }
             }
             for address in lost {
+                if let port = port(change.path) { endings.insert(Ending(zone: trackingID(of: port), address: address)) }
                 for zone in zones(knowing: address, at: change.path) {
                     endings.insert(Ending(zone: zone, address: address))
                 }

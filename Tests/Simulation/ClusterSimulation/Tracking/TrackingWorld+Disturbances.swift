@@ -154,14 +154,7 @@ extension TrackingWorld {
                 expectNothing(one.tuple, Self.ack, from: one.client, to: machine)
             }
         }
-        // Connections end by address, so those of a workload with the same one may end too.
-        let twins = machines.filter {
-            $0.device.tenant == machine.device.tenant && address(of: $0, .ipv4) == address(of: machine, .ipv4)
-        }
-        let ended = connections.filter { one in twins.contains { $0 == one.client || $0 == one.seen?.port } }
-        for one in ended where one.client != machine && one.seen?.port != machine {
-            abandon(one, "ended with a workload that has the same address")
-        }
+        let ended = connections.filter { $0.client == machine || $0.seen?.port == machine }
         connections.removeAll { one in ended.contains { $0.tuple == one.tuple } }
         finished += ended.filter { !$0.isTCP }
     }
