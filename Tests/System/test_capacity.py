@@ -152,3 +152,21 @@ def test_a_quota_is_a_hard_limit_with_an_alarm(site):
     assert "tenant game has reached its quota `natMappings`" in json.dumps(capacity_alarms(site))
     trace = site.lan.ask("n1", "trace", "provider/edge/up", f"tcp from 172.16.0.1 to {vip('game')}:8080")
     assert "its quota `natMappings`" in trace
+
+
+def test_a_full_packet_queue_shows_in_an_alarm_and_in_a_trace(site):
+    """A later fragment waits for its first one, which has the ports that NAT needs."""
+    addresses = socket.inet_aton("172.16.0.1") + socket.inet_aton(vip("game"))
+
+    def flood():
+        for identification in range(1, 300):
+            header = struct.pack("!BBHHHBBH", 0x45, 0, 0, identification, 100, 64, socket.IPPROTO_UDP, 0) + addresses
+            sender.sendto(header + bytes(64), (vip("game"), 0))
+        return capacity_alarms(site)
+
+    with socket_at(site.internet, socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_RAW) as sender:
+        alarms = wait_until(flood, "the alarm", pause=0.3)
+    assert "tenant provider has reached the limit of packets that wait" in json.dumps(alarms)
+    assert "the limit of packets that wait" in site.lan.ask("n1", "trace", "provider/edge/up", f"udp from 172.16.0.1 to {vip('game')}:8080")
+    assert "limit of" not in site.lan.ask("n1", "trace", "game/b/vm", "icmp to 10.0.1.1")
+    assert ask(site.internet, vip("bank"), 8080).startswith("bank")

@@ -98,7 +98,9 @@ extension Agent {
             var layout = PacketLayout()
             let key = FlowKey(parsing: bytes.bytes, layout: &layout)
             let length = layout.networkLength > 0 ? layout.networkLength : max(0, bytes.count - Int(layout.network))
-            simulator.trace(SimulatedPacket(key: key, layout: layout, bytes: bytes.bytes, length: length), at: port)
+            simulator.trace(
+                SimulatedPacket(key: key, layout: layout, bytes: bytes.bytes, length: length), at: port,
+                recent: state.shortages.recent)
         }
         return simulator.verdict
     }

@@ -2,6 +2,7 @@
 import Datapath
 import Fabric
 import Simulation
+import Topology
 import Wire
 
 /// Packets for a port that isn't ready. It may be moving to this host, of which the sender has learned first, or its zone may be
@@ -45,9 +46,12 @@ struct MovedPortBuffer {
 extension PacketThread {
     /// Holds a packet that came by tunnel, if its port isn't here. Returns false if it has to be decided now.
     func holdsStray(_ packet: borrowing UpcallPacket) -> Bool {
-        guard let port = epoch.absentPort(of: packet.key),
-            strays.hold(packet, for: epoch.fabric.tag(port), until: now &+ AgentLimits.strayNanoseconds)
-        else { return false }
+        guard let port = epoch.absentPort(of: packet.key).map(epoch.fabric.tag) else { return false }
+        guard strays.hold(packet, for: port, until: now &+ AgentLimits.strayNanoseconds) else {
+            // Such a packet is relayed instead, unless another host has relayed it already.
+            if UInt32(truncatingIfNeeded: packet.key.tunnelID) & TunnelKeys.sentOn != 0 { noteFullQueue(at: port) }
+            return false
+        }
         counters.strays &+= 1
         return true
     }

@@ -204,6 +204,8 @@ extension PacketThread {
         if let owner = simulator.verdict.refusedOwner { state.countRefusal(shortage, of: owner) }
     }
 
+    func noteFullQueue(at port: Tag) { state.shortages.note(Shortage(.heldPackets, of: port)) }
+
     func report(_ verdict: borrowing Verdict, _ key: FlowKey, at port: PortIndex) {
         if !verdict.logs.isEmpty { log(verdict, key, at: port) }
         guard let reason = verdict.drop else { return }
@@ -215,7 +217,10 @@ extension PacketThread {
 
     func park(_ packet: OwnedPacket, _ origin: NeighborQueue.Parked.Origin) {
         guard let query = waitedFor else { return }
-        if !neighborQueue.watch(query, now: now) { state.shortages.note(Shortage(.neighborQueries, of: query.port)) }
+        // Any burst to an unused address fills the queue of one neighbor, so that is no shortage.
+        if !neighborQueue.watch(query, now: now) || neighborQueue.count >= AgentLimits.parkedPerThread {
+            state.shortages.note(Shortage(.neighborQueries, of: query.port))
+        }
         let isParked = neighborQueue.park(.init(packet: packet, origin: origin), for: query, now: now)
         if isParked { counters.parked &+= 1 } else { counters.parkingFull &+= 1 }
     }

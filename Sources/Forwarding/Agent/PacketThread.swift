@@ -286,8 +286,10 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
     }
 
     private func noteFlowShortage(at number: UInt32) {
-        guard case .exterior(let port)? = epoch.ingress(number) else { return }
-        state.shortages.note(Shortage(.flows, of: epoch.fabric.tag(port)))
+        // A flow from a tunnel serves its receiver.
+        var port = simulator.receiver
+        if case .exterior(let sender)? = epoch.ingress(number) { port = sender }
+        if let port { state.shortages.note(Shortage(.flows, of: epoch.fabric.tag(port))) }
     }
 
     /// Installs a flow for the last simulation, unless its connection doesn't exist yet.

@@ -186,6 +186,7 @@ extension PacketThread {
         guard isFragment || epoch.replication != nil && epoch.hasPeers, simulator.verdict.wait == nil else {
             return false
         }
+        if !stateQueryQueue.hasRoom(for: port) { noteFullQueue(at: port) }
         let isAdmitted =
             asksAgain
             ? stateQueryQueue.hasRoom(for: port) : stateQueryQueue.admits(simulator.verdict.missed, at: port, now: now)
@@ -199,7 +200,10 @@ extension PacketThread {
         _ packet: borrowing UpcallPacket, at index: PortIndex, _ attempt: Attempt, asksAgain: Bool = false
     ) -> Bool {
         let port = epoch.fabric.tag(index)
-        if packet.key.ipFragment == FragmentKind.later, !stateQueryQueue.hasRoomForFragment(at: port) { return false }
+        if packet.key.ipFragment == FragmentKind.later, !stateQueryQueue.hasRoomForFragment(at: port) {
+            noteFullQueue(at: port)
+            return false
+        }
         guard attempt != .last, mayWaitForState(port, asksAgain: asksAgain) else { return false }
         let missed = simulator.verdict.missed
         let isAsked = stateQueryQueue.isAsked(missed)

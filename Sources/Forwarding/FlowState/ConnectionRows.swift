@@ -15,9 +15,11 @@ final class ConnectionRows: TrackedRows {
     let state: Mutex<State>
     let ended: EndedRows
     private let replicationLog: ReplicationLog
+    private let shortages: Shortages
 
-    init(_ replicationLog: ReplicationLog, _ ended: EndedRows, seed: UInt64) {
+    init(_ replicationLog: ReplicationLog, _ shortages: Shortages, _ ended: EndedRows, seed: UInt64) {
         self.replicationLog = replicationLog
+        self.shortages = shortages
         self.ended = ended
         state = Mutex(
             State(
@@ -74,6 +76,7 @@ final class ConnectionRows: TrackedRows {
             return state.table.merge(
                 tuple, zone: zone, stamp: row.stamp, milestones: row.milestones, age: row.age, now: now)
         }
+        if merged == .refused { shortages.note(Shortage(.replicas, of: zone)) }
         return merged == .news ? [.connection(tuple, zone: zone), .connection(tuple.pair, zone: zone)] : []
     }
 

@@ -56,8 +56,8 @@ package final class StateTable: FlowStateView {
     package init(
         seed: UInt64 = .random(in: .min ... .max), onPortsWanted: @escaping @Sendable () -> Void = {}
     ) {
-        connections = ConnectionRows(replicationLog, ended, seed: seed)
-        translations = TranslationRows(replicationLog, ended, seed: seed, onPortsWanted: onPortsWanted)
+        connections = ConnectionRows(replicationLog, shortages, ended, seed: seed)
+        translations = TranslationRows(replicationLog, shortages, ended, seed: seed, onPortsWanted: onPortsWanted)
         stations = LearnedRows(replicationLog, shortages, bounds, changed: clientMoves.noteStation)
         neighbors = LearnedRows(replicationLog, shortages, bounds)
         affinities = LearnedRows(replicationLog, shortages, ended: ended)

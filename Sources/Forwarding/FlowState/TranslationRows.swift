@@ -22,13 +22,15 @@ final class TranslationRows: TrackedRows {
     let state: Mutex<State>
     let ended: EndedRows
     private let replicationLog: ReplicationLog
+    private let shortages: Shortages
     private let onPortsWanted: @Sendable () -> Void
 
     init(
-        _ replicationLog: ReplicationLog, _ ended: EndedRows, seed: UInt64,
+        _ replicationLog: ReplicationLog, _ shortages: Shortages, _ ended: EndedRows, seed: UInt64,
         onPortsWanted: @escaping @Sendable () -> Void
     ) {
         self.replicationLog = replicationLog
+        self.shortages = shortages
         self.ended = ended
         state = Mutex(
             State(
@@ -119,12 +121,14 @@ final class TranslationRows: TrackedRows {
     func reply(of record: Record) -> ConnectionTuple? { record.reply }
 
     func merge(_ row: ConnectionRow, now: UInt64) -> [Tag] {
-        state.withLock { state in
+        let changed = state.withLock { state in
             state.now = max(state.now, now)
             defer { state.table.records.replicateMerged(as: .translation, replicationLog) }
             return state.table.merge(
                 row.key.tuple, row.reply, zone: row.key.zone, stamp: row.stamp, milestones: row.milestones,
-                age: row.age, now: now) ?? []
+                age: row.age, now: now)
         }
+        if changed == nil { shortages.note(Shortage(.replicas, of: row.key.zone)) }
+        return changed ?? []
     }
 }

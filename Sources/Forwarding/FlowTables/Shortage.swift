@@ -8,9 +8,11 @@ package struct Shortage: Hashable, Sendable {
         /// Quotas that an operator has set.
         case tenantConnections, portConnections, tenantTranslations, portTranslations
         /// A host's tables.
-        case connections, translations, conntrack, records
+        case connections, translations, conntrack, records, replicas
         case stations, leases, affinities, groups, routes, healths
-        case sourcePorts, flows, neighborQueries
+        case sourcePorts, serverPorts, flows
+        /// Queues.
+        case neighborQueries, heldPackets, dnsQueries, metadataRequests
 
         package var isQuota: Bool {
             [.tenantConnections, .portConnections, .tenantTranslations, .portTranslations].contains(self)
@@ -36,12 +38,17 @@ package struct Shortage: Hashable, Sendable {
             case .sourcePorts: "the end of its SNAT ports"
             case .flows: "its share of the host's flow table"
             case .neighborQueries: "the limit of unanswered ARP and neighbor queries"
+            case .replicas: "the limit of slow-path connections from other hosts"
+            case .serverPorts: "the end of the source ports toward one server"
+            case .heldPackets: "the limit of packets that wait for connection state or a migrating port"
+            case .dnsQueries: "the limit of unanswered DNS queries"
+            case .metadataRequests: "the limit of unanswered metadata requests"
             }
         }
     }
 
     package var resource: Resource
-    /// The tenant, port, router or pool that was refused.
+    /// The tenant, port, device or pool that was refused.
     package var holder: Tag
 
     package init(_ resource: Resource, of holder: Tag) { (self.resource, self.holder) = (resource, holder) }

@@ -27,6 +27,7 @@ package final class NameForwarder: Sendable {
     private let loop: any EventLoop
     private let state: NIOLoopBoundBox<State>
     private let deliver: Deliver
+    private let onFull: @Sendable (NameQuestion) -> Void
 
     /// Maximum number of questions under way: of all tenants, and of one.
     private static let (most, perTenant) = (1024, 128)
@@ -35,7 +36,9 @@ package final class NameForwarder: Sendable {
     /// Number of times that each server is queried.
     private static let rounds = 2
 
-    package init(deliver: @escaping Deliver) {
+    /// - Parameter onFull: called for each question that is refused because too many are unanswered.
+    package init(onFull: @escaping @Sendable (NameQuestion) -> Void, deliver: @escaping Deliver) {
+        self.onFull = onFull
         group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
         loop = group.next()
         state = NIOLoopBoundBox.makeBoxSendingValue(State(), eventLoop: loop)
@@ -124,6 +127,7 @@ package final class NameForwarder: Sendable {
 
     /// Drops a question for which there is no room. By UDP the machine repeats it; by TCP it waits, so it gets an error.
     private func turnAway(_ question: NameQuestion) {
+        onFull(question)
         if question.query.isOverTCP { fail(question) }
     }
 

@@ -14,6 +14,7 @@ import Wire
 /// bytes only method, target and body go along.
 package final class MetadataRelay: Sendable {
     private let replica: Replica
+    private let onFull: @Sendable (PortPath) -> Void
     /// Requests under way, by port.
     private let open = Mutex<[PortPath: Int]>([:])
 
@@ -21,7 +22,10 @@ package final class MetadataRelay: Sendable {
     private static let mostPorts = 256
     private static let timeoutSeconds: Int64 = 30
 
-    package init(_ replica: Replica) { self.replica = replica }
+    /// - Parameter onFull: called for each request that is refused because too many are unanswered.
+    package init(_ replica: Replica, onFull: @escaping @Sendable (PortPath) -> Void) {
+        (self.replica, self.onFull) = (replica, onFull)
+    }
 
     /// The HTTP response for the machine.
     package func answer(_ question: PageQuestion, of port: PortPath) async -> [UInt8] {
@@ -31,7 +35,10 @@ package final class MetadataRelay: Sendable {
             topology.ports[port]?.addresses.contains(where: { $0.address == question.client.address }) == true,
             ["GET", "POST"].contains(question.request.method)
         else { return MetadataRequest.head("404 Not Found") }
-        guard admit(port) else { return MetadataRequest.head("503 Service Unavailable") }
+        guard admit(port) else {
+            onFull(port)
+            return MetadataRequest.head("503 Service Unavailable")
+        }
         defer { open.withLock { $0[port] = $0[port].flatMap { $0 > 1 ? $0 - 1 : nil } } }
         do {
             let response = try await Self.fetch(question, of: instance, from: nova)

@@ -7,6 +7,8 @@ import Datapath
 import Docker
 import Encryption
 import Endpoints
+import FlowState
+import FlowTables
 import Founding
 import Gateway
 import Glibc
@@ -20,8 +22,10 @@ import Names
 import Netlink
 import OpenStack
 import Runtimes
+import Simulation
 import Store
 import Topology
+import Wire
 
 /// One node: a replica of the cluster's state, the agent that forwards accordingly, and the API.
 package final class Node: Sendable {
@@ -45,8 +49,11 @@ package final class Node: Sendable {
         let (directory, identityFile, certificates) = (
             configuration.directory, context.identityFile, context.certificates
         )
-        let dns = NameForwarder { agent.deliver($0, to: $1) }
-        let metadata = MetadataRelay(replica)
+        let shortages = agent.state.shortages
+        let dns = NameForwarder(
+            onFull: { shortages.note(Shortage(.dnsQueries, of: $0.client.tenant)) },
+            deliver: { agent.deliver($0, to: $1) })
+        let metadata = MetadataRelay(replica) { shortages.note(Shortage(.metadataRequests, of: .port($0))) }
         context.onForward.set { request in
             switch request {
             case .name(let query): dns.ask(query)

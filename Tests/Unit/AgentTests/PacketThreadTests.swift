@@ -225,9 +225,14 @@ import Wire
     @Test func `a scan that uses up the neighbor queries of a port is reported`() throws {
         let scene = Scene(try draw(Self.drawing().replacing("10.0.2.1/24", with: "10.0.2.1/23")))
         for number in 2..<200 { scene.send(packet(to: "10.0.2.\(number)"), port: 1) }
-        #expect(scene.state.shortages.take().isEmpty)
+        #expect(scene.state.shortages.recent.isEmpty)
         for number in 2..<200 { scene.send(packet(to: "10.0.3.\(number)"), port: 1) }
-        #expect(scene.state.shortages.take().map(\.resource) == [.neighborQueries])
+        #expect(scene.state.shortages.recent.map(\.resource) == [.neighborQueries])
+        scene.state.shortages.expire(now: 1)
+        scene.state.shortages.expire(now: 299_000_000_000)
+        #expect(scene.state.shortages.recent.count == 1)
+        scene.state.shortages.expire(now: 301_000_000_000)
+        #expect(scene.state.shortages.recent.isEmpty)
     }
 
     @Test func `a port that opens flow after flow leaves room for the others`() throws {
@@ -244,7 +249,7 @@ import Wire
         flood(AgentLimits.flowsPerThread / 2 + 500, port: 1)
         #expect(scene.thread.flows.count(ofPort: 1) == AgentLimits.flowsPerThread / 2)
         #expect(scene.thread.counters.tableFull == 500)
-        #expect(scene.state.shortages.take().contains { $0.resource == .flows })
+        #expect(scene.state.shortages.recent.contains { $0.resource == .flows })
         flood(500, port: 2)
         #expect(scene.thread.flows.count(ofPort: 2) == 500)
     }

@@ -139,7 +139,10 @@ extension PacketThread {
 
     func holdsForRestore(_ packet: borrowing UpcallPacket, of port: PortIndex) -> Bool {
         let until = now + 2 * ConnectionCollector.barrierNanoseconds
-        guard awaitingRestore.hold(packet, for: epoch.fabric.tag(port), until: until) else { return false }
+        guard awaitingRestore.hold(packet, for: epoch.fabric.tag(port), until: until) else {
+            noteFullQueue(at: epoch.fabric.tag(port))
+            return false
+        }
         counters.held &+= 1
         return true
     }

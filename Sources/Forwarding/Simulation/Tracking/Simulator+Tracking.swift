@@ -306,6 +306,8 @@ extension Simulator {
         }
     }
 
+    package var receiver: PortIndex? { mutating get { soleDelivery?.port } }
+
     var soleDelivery: Delivery? {
         mutating get {
             guard verdict.outputs.count == 1 else { return nil }

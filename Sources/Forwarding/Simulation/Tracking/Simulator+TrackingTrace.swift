@@ -7,7 +7,9 @@ import Wire
 /// What a trace says about connection tracking.
 extension Simulator {
     /// Traces a packet by rows, and adds lines that say who would track its connection, and whether there is room for it.
-    package mutating func trace(_ packet: borrowing SimulatedPacket, at port: PortIndex) {
+    ///
+    /// - Parameter recent: the limits that have refused packets lately. A queue is usually empty again by the time of a trace.
+    package mutating func trace(_ packet: borrowing SimulatedPacket, at port: PortIndex, recent: Set<Shortage> = []) {
         let (explanation, refusal) = explainTracking(packet, at: port)
         isTracing = true
         if packet.key.isTrackable, !packet.key.isSYN {
@@ -17,6 +19,13 @@ extension Simulator {
         }
         if let explanation { note("path", Int(port.value), explanation) }
         let owner = chargedOwner(at: port)
+        let holders = Set(verdict.tags + [owner.tenant, fabric.tag(port)])
+        let reached = Set(recent.filter { holders.contains($0.holder) }.map(\.resource))
+        for resource in Shortage.Resource.allCases where reached.contains(resource) {
+            note(
+                "limit", Int(port.value), "in the last five minutes, traffic on this path has reached \(resource.limit)"
+            )
+        }
         if let refusal, verdict.beginsConnection { noteRefusal(refusal, at: port) }
         for learned in verdict.learned where verdict.drop != .noRoom {
             let isNew = learned.isOfConnection && verdict.beginsConnection && explanation?.hasPrefix("fast") != true

@@ -113,7 +113,7 @@ extension Simulator {
         guard let request else {
             // The client may use this port for the same server already, by another of the server's addresses.
             guard let port = freeSourcePort(for: tuple, of: original, place) else {
-                return refuse(.portsExhausted, place)
+                return refuse(lacking: .serverPorts, place)
             }
             let isSame = port == tuple.sourcePort
             return propose(
@@ -126,10 +126,13 @@ extension Simulator {
         case .found(let address, let port):
             return propose(original, tuple, source: address, port: port, "new connection", place)
         case .pending: return refuse(.portsExhausted, place)
-        case .exhausted:
-            (verdict.shortage, verdict.refusedOwner) = (Shortage(.sourcePorts, of: place.device), nil)
-            return refuse(.portsExhausted, place)
+        case .exhausted: return refuse(lacking: .sourcePorts, place)
         }
+    }
+
+    private mutating func refuse(lacking ports: Shortage.Resource, _ place: FilterContext) -> Bool {
+        (verdict.shortage, verdict.refusedOwner) = (Shortage(ports, of: place.device), nil)
+        return refuse(.portsExhausted, place)
     }
 
     /// Replaces a published port's client by the entry address. Only this host uses that address, so its ports need no blocks.
@@ -139,7 +142,9 @@ extension Simulator {
         if assumed != nil { return obstruct(.sourceNAT) }
         var hidden = tuple
         hidden.source = original.destination
-        guard let port = freeSourcePort(for: hidden, of: original, place) else { return refuse(.portsExhausted, place) }
+        guard let port = freeSourcePort(for: hidden, of: original, place) else {
+            return refuse(lacking: .serverPorts, place)
+        }
         return propose(
             original, tuple, source: hidden.source, port: port, "because the router has another route to the client",
             place)

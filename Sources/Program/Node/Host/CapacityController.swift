@@ -15,10 +15,8 @@ final class CapacityController: NodeService {
     private let agent: Agent
     private let alarms: AlarmBoard
     private let thread: SerialThread
-    private let raised = Mutex<[String: (alarm: Alarm, until: UInt64)]>([:])
-
-    /// Long enough for a scrape or a look at `status` after a burst.
-    private static let lastingNanoseconds: UInt64 = 300_000_000_000
+    /// Naming their holders takes a pass over the topology, so unchanged ones are skipped.
+    private let reported = Mutex<Set<Shortage>>([])
 
     init(agent: Agent, alarms: AlarmBoard, hostThread: SerialThread) {
         (self.agent, self.alarms, thread) = (agent, alarms, hostThread)
@@ -29,18 +27,17 @@ final class CapacityController: NodeService {
     }
 
     private func check(now: UInt64) {
-        let shortages = agent.state.shortages.take()
-        let holders = shortages.isEmpty ? [:] : agent.topology.holders
-        let current = raised.withLock { raised in
-            for shortage in shortages {
-                guard let holder = holders[shortage.holder] else { continue }
-                let alarm = Alarm(shortage.resource, tenant: holder.tenant, at: holder.name)
-                raised[alarm.subject] = (alarm, now + Self.lastingNanoseconds)
-            }
-            raised = raised.filter { $0.value.until > now }
-            return raised.values.map(\.alarm)
+        agent.state.shortages.expire(now: now)
+        let shortages = agent.state.shortages.recent
+        guard reported.withLock({ exchange(&$0, with: shortages) }) != shortages else { return }
+        let holders = agent.topology.holders
+        var bySubject: [String: Alarm] = [:]
+        for shortage in shortages.sorted(by: { $0.holder.bits < $1.holder.bits }) {
+            guard let holder = holders[shortage.holder] else { continue }
+            let alarm = Alarm(shortage.resource, tenant: holder.tenant, at: holder.name)
+            bySubject[alarm.subject] = alarm
         }
-        alarms.set(.capacity, current)
+        alarms.set(.capacity, Array(bySubject.values))
     }
 }
 
@@ -50,6 +47,7 @@ extension Topology {
         var holders: [Tag: (tenant: String, name: String?)] = [:]
         for tenant in tenants { holders[.tenant(tenant)] = (tenant, nil) }
         for path in ports.keys { holders[.port(path)] = (path.device.tenant, "port \(path)") }
+        for bridge in bridges.keys { holders[.bridge(bridge)] = (bridge.tenant, "bridge \(bridge)") }
         let pools = Dictionary(grouping: pools.keys, by: \.tenant)
         for router in routers.keys {
             holders[.router(router)] = (router.tenant, "router \(router)")
@@ -83,7 +81,21 @@ extension Alarm {
             case .groups: ("joins are ignored", "join fewer groups, or turn the bridge's multicast snooping off")
             case .routes: ("further routes are ignored", "have the BGP peer announce fewer routes, or a default route")
             case .healths: ("further members count as healthy", "split the pool")
-            case .flows: ("further packets are forwarded slowly, one by one", flood)
+            case .flows:
+                ("further packets are forwarded slowly, one by one", "\(flood), or raise the tenant's quota `flows`")
+            case .replicas:
+                ("this host has no copy of further connections", "\(flood), or shorten the tenant's `timeouts`")
+            case .heldPackets:
+                (
+                    "further packets are dropped",
+                    "look for a slow or unreachable host with selvage state peers, and for a flood with selvage observe"
+                )
+            case .serverPorts:
+                ("new connections to that server are refused", "add pool members, or shorten the tenant's `timeouts`")
+            case .dnsQueries:
+                ("further queries get no answer", "check that the bridge's upstream DNS servers reply quickly")
+            case .metadataRequests:
+                ("further requests fail with status 503", "check that Nova's metadata service replies quickly")
             case .neighborQueries:
                 (
                     "packets to further unknown neighbors are dropped",
