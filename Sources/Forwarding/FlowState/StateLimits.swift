@@ -3,6 +3,8 @@ import FlowTables
 
 /// Limits and lifetimes of flow state on one host. Each table counts what it refuses because of its limit.
 package enum StateLimits {
+    /// The stateful devices that a quota assumes on the path of a connection that it hasn't counted yet.
+    static let assumedRowsPerEntry = 8
     /// Lifetime of a learned MAC after its last packet.
     package static let macLifetimeNanoseconds: UInt64 = 300_000_000_000
     /// Lifetime of a learned neighbor after its last answer. Neighbors in use are probed ``confirmNanoseconds`` earlier. So a

@@ -49,14 +49,17 @@ extension StateTable {
     }
 
     /// How many more rows the quotas allow a port, and the smallest of these quotas.
-    package func headroom(of owner: ConnectionOwner) -> (rows: Int, quota: Int) {
+    ///
+    /// - Parameter unrecorded: entries without a record to allow for. Each stands for at most one translation.
+    package func headroom(of owner: ConnectionOwner, unrecorded: Int = 0) -> (rows: Int, quota: Int) {
         func headroom(_ table: some TrackedRows, isTranslation: Bool) -> (Int, Int) {
             let entries = entryCounts.usage(of: owner, isTranslation: isTranslation)
             let (bounds, rows) = table.withRecords { ($0.bounds[owner.tenant] ?? .none, $0.usage(of: owner)) }
             let ofPort = owner.port == owner.tenant ? .max : bounds.perPort
+            let assumed = unrecorded * (isTranslation ? 1 : StateLimits.assumedRowsPerEntry)
             return min(
-                (ofPort - rows.ofPort - entries.ofPort, ofPort),
-                (bounds.perTenant - rows.ofTenant - entries.ofTenant, bounds.perTenant))
+                (ofPort - rows.ofPort - entries.ofPort - assumed, ofPort),
+                (bounds.perTenant - rows.ofTenant - entries.ofTenant - assumed, bounds.perTenant))
         }
         func min(_ a: (Int, Int), _ b: (Int, Int)) -> (Int, Int) { a < b ? a : b }
         return min(headroom(connections, isTranslation: false), headroom(translations, isTranslation: true))

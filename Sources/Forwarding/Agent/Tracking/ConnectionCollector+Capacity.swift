@@ -48,14 +48,17 @@ extension ConnectionCollector {
     }
 
     /// The tenants within a burst of a quota, and those within an eighth of one.
-    func tenantsNearQuotas() -> (counted: Set<Tag>, crowded: Set<Tag>) {
+    ///
+    /// - Parameter assumingAllEntries: whether each tenant is also charged with all entries of the table.
+    func tenantsNearQuotas(assumingAllEntries: Bool = false) -> (counted: Set<Tag>, crowded: Set<Tag>) {
         let tenants = state.tenantsWithQuotas
         if tenants.isEmpty { return ([], []) }
+        let unrecorded = assumingAllEntries ? tracker.occupancy.count : 0
         let view = view.withLock { $0 }
         let owners = view.keys.keys.compactMap(view.port).map { view.fabric.owner(of: $0) }
         var (counted, crowded): (Set<Tag>, Set<Tag>) = ([], [])
         for owner in owners.filter({ tenants.contains($0.tenant) }) + tenants.map(ConnectionOwner.init(tenant:)) {
-            let (rows, quota) = state.headroom(of: owner)
+            let (rows, quota) = state.headroom(of: owner, unrecorded: unrecorded)
             if rows < Self.burst { counted.insert(owner.tenant) }
             if rows <= quota / 8 { crowded.insert(owner.tenant) }
         }

@@ -15,9 +15,11 @@ extension ConnectionCollector {
     /// An entry's record is checked again once its last packet is so much newer.
     private static let refreshInterval: UInt64 = 1_500_000_000
 
-    func sweep(_ scope: TrackerSweep, _ progress: inout Progress, now: UInt64) {
+    func sweep(_ requested: TrackerSweep, _ progress: inout Progress, now: UInt64) {
         progress.nextSweep = now &+ Self.sweepInterval
-        let withQuotas = state.tenantsWithQuotas
+        // Quotas count records. Single UDP exchanges need one only if the table has enough entries to reach a quota.
+        let withQuotas = tenantsNearQuotas(assumingAllEntries: true).counted
+        let scope = withQuotas.isSubset(of: exchange(&progress.fullyRecorded, with: withQuotas)) ? requested : .all
         var (seen, count): (Set<Tag>, UInt64) = ([], 0)
         withBatch(now) { batch in
             visit(scope, &batch) { entry, batch in

@@ -82,6 +82,8 @@ package final class ConnectionCollector: Sendable {
         var young: [DatapathConnection] = []
         /// When a sweep first saw each UDP session in use that hasn't proved to be a stream.
         var firstUse: [Tag: UInt64] = [:]
+        /// The tenants whose single UDP exchanges got records in the last sweep.
+        var fullyRecorded: Set<Tag> = []
         var barriers: [Barrier] = []
     }
 
