@@ -38,6 +38,10 @@ extension Supervisor {
                 let senders = try (byReceiver[receiver] ?? []).compactMap { cut in
                     try mac(of: cut.from, zone: zone, world).map { (cut, $0) }
                 }
+                for (cut, _) in senders where cut.mtu != nil {
+                    // The filter would take a batch of small segments for one large packet.
+                    try world.hosts[cut.from]?.inside { Supervisor.sendSinglePackets(by: "eth\(zone)") }
+                }
                 try control.add(.drop(.egress, priority: 1, program: CutFilter.program(senders)), to: index)
             }
         }

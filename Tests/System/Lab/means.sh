@@ -48,6 +48,12 @@ send h1 h2 5001 lost-port
 send h2 h1 5001 lost-port
 send h1 h2 5000 lost-large 1373
 arrives h1 h2 5000 fits 1372
+# With UDP_SEGMENT (103), two small datagrams leave as one batch, as TCP segments do.
+at h1 python3 -c 'import socket, sys
+sender = socket.socket(type=socket.SOCK_DGRAM)
+sender.setsockopt(socket.SOL_UDP, 103, 1000)
+sender.sendto(b"batch".ljust(1000) * 2, (sys.argv[1], 5000))' "$(address h2)"
+says "$work/h2" '^batch$' 10 || fail "a batch of small packets is cut"
 labs heal || fail "lab heal"
 arrives h1 h2 5001 healed 1400
 absent lost "$work/h1" "$work/h2"
