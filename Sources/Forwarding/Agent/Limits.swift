@@ -62,7 +62,7 @@ package enum AgentLimits {
     static let queuedAnnouncements = 256
     /// Attempts to decide a packet, if other packets keep taking its translation port.
     package static let translationAttempts = 4
-    /// Time for which the server's node checks each fragmented request of a translated UDP session without a reply.
+    /// Time for which the server's node checks each fragmented request of a UDP session without a reply.
     static let youngSessionNanoseconds: UInt64 = 10_000_000_000
     /// Time after which an unused block of translation ports is returned.
     package static let idlePortsNanoseconds: UInt64 = 300_000_000_000

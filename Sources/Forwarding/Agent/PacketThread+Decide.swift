@@ -48,9 +48,9 @@ extension PacketThread {
         guard isMoving || consultTracker(packet, at: port, attempt, thread) else { return true }
         if !simulator.verdict.missed.isEmpty { refuseIfEnded(packet, at: port, thread) }
         let need = isMoving ? .handOver : consultOwner(packet, at: port, attempt)
-        doubtNewTranslations()
+        let isDoubted = doubtNewTranslations(at: port)
         // Learn nothing from such a packet yet: it may be part of a connection that another host knows.
-        if need != .nothing || picksUp(packet.key) || mayRepeatConnection || answersUnknownSYN(packet.key)
+        if need != .nothing || isDoubted || picksUp(packet.key) || mayRepeatConnection || answersUnknownSYN(packet.key)
             || lacksState && !simulator.verdict.outputs.isEmpty
             || packet.key.trackingMatch != nil && !packet.key.isSYN && !simulator.verdict.missed.isEmpty
         {
@@ -78,6 +78,12 @@ extension PacketThread {
             return true
         }
         if lacksState, simulator.verdict.outputs.isEmpty, holdsForState(packet, at: port, attempt) { return false }
+        // A restore can derive the reservations of translations from their rows, but not those of other sessions.
+        if reservedLabel != nil, simulator.verdict.translations.isEmpty,
+            let zone = epoch.tracking.zones[epoch.fabric.tag(port)]
+        {
+            collector?.publish(packet.key.tuple, in: zone, now: now)
+        }
         carryOut(packet, at: port, attempt, thread)
         return true
     }

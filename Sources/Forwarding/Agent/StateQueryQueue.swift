@@ -140,12 +140,18 @@ extension PacketThread {
         !simulator.verdict.missed.isEmpty && simulator.verdict.beginsConnection && !isCaughtUp
     }
 
-    /// Has a node that has just started ask whether other hosts know a connection with the replies of a new one.
-    func doubtNewTranslations() {
-        guard simulator.verdict.translations.contains(where: \.isNew), !isCaughtUp else { return }
+    /// Has the node ask whether other hosts know a connection with the replies of a new one. Returns whether it should.
+    ///
+    /// A node that has just started lacks rows. And a server's zone can't tell two reservations apart, so it misses a client that
+    /// sends fragments to two hosts' published ports.
+    func doubtNewTranslations(at port: PortIndex) -> Bool {
+        guard simulator.verdict.translations.contains(where: { $0.isNew && $0.keepsSource }),
+            !isCaughtUp || simulator.isFragmentedDatagram && epoch.fabric.ports[Int(port.value)].isOutside
+        else { return false }
         for use in simulator.verdict.translations where use.isNew && use.keepsSource {
             simulator.noteMissing(.translation(use.reply, zone: use.zone))
         }
+        return true
     }
 
     var isCaughtUp: Bool { epoch.fabric.hostNames.count < 2 || epoch.replication?.mayPickUp(now: now) == true }

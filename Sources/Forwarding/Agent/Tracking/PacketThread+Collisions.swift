@@ -13,19 +13,20 @@ extension PacketThread {
     ///
     /// - Returns: false if another connection has its source port. Simulate again.
     func reserveFragmentsAtServer() -> Bool {
-        guard simulator.isFragmentedDatagram, let use = simulator.verdict.translations.last else { return true }
+        guard simulator.isFragmentedDatagram, let row = simulator.verdict.pathRows.first else { return true }
+        let begins = simulator.verdict.beginsConnection
         // The session's first datagram may have been lost.
-        let isYoung = state.life(of: use).map {
+        let isYoung = state.life(of: row, now: now).map {
             !$0.isAnswered && now < $0.created + AgentLimits.youngSessionNanoseconds
         }
-        guard use.isNew || isYoung == true, let (server, tuple) = simulator.requestServerReservation(), use.isNew else {
+        guard begins || isYoung == true, let (server, tuple) = simulator.requestServerReservation(), begins else {
             return true
         }
         if state.isRestoring(epoch.fabric.ports[Int(server.value)].tunnelKey) {
             simulator.awaitRestore(of: server)
             return true
         }
-        if reserve(tuple, atServer: server) { return true }
+        if reserve(tuple, atServer: server) || !simulator.verdict.translations.contains(where: \.isNew) { return true }
         simulator.takenPorts.append(tuple.sourcePort)
         simulator.refuse(.portsExhausted)
         return false
@@ -53,7 +54,7 @@ extension PacketThread {
             guard let zone = packet.key.trackingPass?.zone else { break }
             collector.replaceServerEntry(packet.key.tuple, in: zone, now: now)
         case .reserveTuple(let server, let pass):
-            if !reserve(packet.key.tuple, atServer: server) {
+            if !reserve(packet.key.tuple, atServer: server), pass.kind == .reserved {
                 simulator.simulateReturned(SimulatedPacket(packet.key), from: server, pass)
             }
         case .changeSourcePort(let server, .reserved):

@@ -49,8 +49,7 @@ extension Simulator {
     /// The client's reservation for the last simulated packet; `nil` if it needs none.
     package var reservation: (tuple: ConnectionTuple, translated: ConnectionTuple, label: TrackingLabel)? {
         mutating get {
-            // The later, smaller datagrams of a fragmented session must not get an entry beside its rows.
-            let isPlain = verdict.translations.isEmpty && isFragmentedDatagram && verdict.beginsConnection
+            let isPlain = isPlainFragmentedRequest && verdict.beginsConnection
             guard let delivery = isPlain ? soleDelivery : reservedDelivery, original.ipFragment != FragmentKind.later,
                 !original.hasVLAN,
                 original.ipProtocol == IPProtocol.tcp || original.ipProtocol == IPProtocol.udp

@@ -5,7 +5,7 @@ import Topology
 import Wire
 
 /// UDP sessions that begin with a fragmented datagram. Fragments bypass the zones, so the server's node does what a lookup and a
-/// commit do for other requests that rows translate.
+/// commit do for other requests.
 extension Simulator {
     /// Whether the last simulated packet is a datagram that leaves in fragments, or the first of these.
     package var isFragmentedDatagram: Bool {
@@ -15,28 +15,43 @@ extension Simulator {
         }
     }
 
+    /// Whether it is such a request that only firewalls track. Its smaller datagrams and replies must not get entries beside the rows.
+    var isPlainFragmentedRequest: Bool {
+        mutating get {
+            verdict.translations.isEmpty && isFragmentedDatagram && !verdict.connections.isEmpty
+                && !verdict.connections.contains(where: \.isReturn)
+        }
+    }
+
     /// Asks a remote server's host to reserve the tuple of the last simulated request.
     ///
     /// - Returns: the server and that tuple if the server is local.
     package mutating func requestServerReservation() -> (server: PortIndex, tuple: ConnectionTuple)? {
-        guard scope.hasRecords, let delivery = reservedDelivery, !delivery.key.hasVLAN,
+        let isPlain = isPlainFragmentedRequest
+        guard scope.hasRecords, let delivery = isPlain ? soleDelivery : reservedDelivery, !delivery.key.hasVLAN,
             zoneObstacle(at: delivery.port) == nil
         else { return nil }
         guard case .remote(let host, let key) = verdict.outputs[0].destination else {
             return (delivery.port, delivery.key.tuple)
         }
-        verdict.outputs[0].destination = .remote(host, key: key | TunnelKeys.Tracked.reserved.rawValue)
+        let kind: TunnelKeys.Tracked = isPlain ? .request : .reserved
+        verdict.outputs[0].destination = .remote(host, key: key | kind.rawValue)
         verdict.isCacheable = false
         return nil
     }
 
-    mutating func arriveFragmented(at server: PortIndex, from host: TrackingScope.EntryHost?) {
+    mutating func arriveFragmented(
+        at server: PortIndex, _ kind: TunnelKeys.Tracked, from host: TrackingScope.EntryHost?
+    ) {
         verdict.isCacheable = false
-        // The port's new host couldn't return a relayed request to its sender.
-        guard verdict.outputs.first?.destination == .local(server) else { return refuse(verdict.drop ?? .notHere) }
+        guard verdict.outputs.first?.destination == .local(server) else {
+            // The port's new host couldn't return a relayed request to its sender.
+            if kind.isArbitrated { refuse(verdict.drop ?? .notHere) }
+            return
+        }
         guard let host, let zone = scope.zones[fabric.tag(server)] else { return }
         if state.isRestoring(portRecords[Int(server.value)].tunnelKey) { return awaitRestore(of: server) }
-        let pass = TrackingPass(.reserved, zone: zone, entryHost: host.number)
+        let pass = TrackingPass(kind.isArbitrated ? .reserved : .request, zone: zone, entryHost: host.number)
         verdict.tracking = Tracking(task: .reserveTuple(server: server, pass))
     }
 

@@ -55,7 +55,9 @@ extension Simulator {
         arrive(
             at: index.value, key: kind.isArbitrated ? tunnelKey ^ kind.rawValue | relayed : tunnelKey)
         let host = scope.entryHosts[IPAddress(high: key.tunnelSourceWords.0, low: 0, family: .ipv4)]
-        if kind == .reserved, key.ipFragment == FragmentKind.first { return arriveFragmented(at: index, from: host) }
+        if kind == .reserved || kind == .request, key.ipFragment == FragmentKind.first, scope.hasRecords {
+            return arriveFragmented(at: index, kind, from: host)
+        }
         guard verdict.outputs.first?.destination == .local(index), key.isTrackable else { return }
         guard let zone = scope.zones[port.tag] else {
             if kind == .reply { deliverWithoutEntry(packet, to: index) }
