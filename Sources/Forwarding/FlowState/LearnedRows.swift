@@ -102,7 +102,10 @@ final class LearnedRows<Key: LearnedKey>: RowTable {
         state.withLock { state in state.secondaryPlaces[secondaryKey].map { state.entries[Int($0)].row } }
     }
 
-    func isContested(secondaryKey: UInt64) -> Bool { state.withLock { $0.runnersUp[secondaryKey] != nil } }
+    /// The entry that has lost a secondary key last.
+    func runnerUp(secondaryKey: UInt64) -> Row? {
+        state.withLock { state in state.runnersUp[secondaryKey].map { state.entries[Int($0)].row } }
+    }
 
     /// Calls `body` with each entry until it returns false. The table isn't locked meanwhile.
     func visit(_ body: (Row) -> Bool) {

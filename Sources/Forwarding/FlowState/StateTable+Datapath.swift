@@ -91,7 +91,12 @@ extension StateTable {
     }
 
     package func hasRivalRecords(of tuple: ConnectionTuple, sentBy port: Tag) -> Bool {
-        entries.isContested(secondaryKey: Tag.entry(tuple, sentBy: port).bits)
+        rivalRecord(of: tuple, sentBy: port) != nil
+    }
+
+    /// The second choice of ``liveRecord(of:sentBy:)``.
+    package func rivalRecord(of tuple: ConnectionTuple, sentBy port: Tag) -> StoredRecord? {
+        entries.runnerUp(secondaryKey: Tag.entry(tuple, sentBy: port).bits).map(StoredRecord.init)
     }
 
     /// - Parameter tuple: before the NAT of the port's entry.

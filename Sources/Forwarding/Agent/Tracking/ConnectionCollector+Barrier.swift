@@ -60,7 +60,7 @@ extension ConnectionCollector {
             progress.barriers.append(Barrier(zones: closed, began: now, hasLostEntries: trustsOwnRecords))
             prepare(closed, now: now)
             // Existing connections then don't wait for the other hosts.
-            if trustsOwnRecords { restore(closed, isClosed: true, now: now) { _, _ in true } }
+            if trustsOwnRecords { restore(closed, isClosed: true, isEarly: true, now: now) { _, _ in true } }
         }
         progress.barriers = progress.barriers.compactMap { advance($0, now: now) }
         let incomplete = Set(progress.barriers.flatMap(\.zones.keys))
@@ -137,7 +137,10 @@ extension ConnectionCollector {
 
     /// - Parameter isClosed: whether nothing has opened connections in the zones, so that records win against their entries.
     /// - Parameter isOutdated: whether a host's record may lag behind its entry, given whether one of the zones owns that.
-    private func restore(_ zones: [UInt16: UInt32], isClosed: Bool, now: UInt64, isOutdated: (Tag, Bool) -> Bool) {
+    /// - Parameter isEarly: whether the other hosts have yet to answer.
+    private func restore(
+        _ zones: [UInt16: UInt32], isClosed: Bool, isEarly: Bool = false, now: UInt64, isOutdated: (Tag, Bool) -> Bool
+    ) {
         withBatch(now) { batch in
             let zoneOfPort = batch.view.zonesByTrackingID(zones.keys)
             let records = state.records { key, record in
@@ -161,6 +164,8 @@ extension ConnectionCollector {
                 if let zone = zoneOfPort[record.key.owner], !omissions.contains(.clientRestore) {
                     entries.append(DatapathConnection(client: record, in: zone))
                 }
+                // Another host's published port may have got the tuple since. Its replies would go to the wrong host.
+                if isEarly, Transit.isEntry(record.key.tuple.destination) { continue }
                 if let zone = zoneOfPort[record.value.server], !omissions.contains(.serverRestore) {
                     entries.append(DatapathConnection(server: record, in: zone))
                 }

@@ -230,21 +230,30 @@ extension PacketThread {
         let need =
             isOwned
             ? .handOver
-            : isError ? need(ofErrorAbout: query, at: port, isFresh: attempt.hasQueried) : .nothing
+            : isError ? need(ofError: packet, about: query, at: port, isFresh: attempt.hasQueried) : .nothing
         if need != .nothing || isSuspect && !isAnswered { simulator.noteMissing(.entry(query)) }
         return need
     }
 
-    private func need(ofErrorAbout query: EntryQuery, at port: PortIndex, isFresh: Bool) -> OwnerNeed {
+    private func need(
+        ofError packet: borrowing UpcallPacket, about query: EntryQuery, at port: PortIndex, isFresh: Bool
+    ) -> OwnerNeed {
         let zone = epoch.tracking.zones[epoch.fabric.tag(port)]
         let label = zone.flatMap { collector?.tracker.find(query.tuple, in: $0, now: now) }?.label
         if label?.isClient == true { return .nothing }
         guard let label, !label.isReservation else {
             return simulator.verdict.hasBorrowedRows && !isFresh ? .freshRecord : .nothing
         }
-        guard let record = state.liveRecord(of: query.tuple, sentBy: query.sender)?.value,
-            record.label.isReservation || record.claimant == label.claimant
-        else { return .record }
+        guard let record = state.liveRecord(of: query.tuple, sentBy: query.sender)?.value else { return .record }
+        if !record.label.isReservation, record.claimant != label.claimant {
+            // An owner that has missed its connection's end keeps the record alive.
+            guard let rival = state.rivalRecord(of: query.tuple, sentBy: query.sender),
+                rival.value.claimant == label.claimant
+            else { return .record }
+            simulator.rowsOfError = rival.rows
+            simulate(packet, at: port)
+            simulator.rowsOfError = nil
+        }
         return isFresh ? .nothing : .freshRecord
     }
 

@@ -41,7 +41,7 @@ extension Simulator {
     /// Walks a packet with the rows of the connection in which a port sends packets with a tuple.
     mutating func walk(_ packet: borrowing SimulatedPacket, at port: PortIndex, borrowingFor tuple: ConnectionTuple) {
         if let (key, record) = state.record(of: tuple, sentBy: fabric.trackingID(of: port)), record.isOwnedByEntry {
-            borrowed = record.path.rows(after: key.tuple)
+            borrowed = rowsOfError ?? record.path.rows(after: key.tuple)
         }
         walk(packet, at: port)
         returnBorrowedRows()
