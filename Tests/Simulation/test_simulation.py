@@ -13,9 +13,6 @@ SHORT_RUNS = {"raft": 100, "flows": 4, "keys": 50, "tracking": 4}
 ALL_RUNS = {"raft": SEEDS, "flows": FLOW_SEEDS, "keys": SEEDS, "tracking": by_depth(1, 2) * FLOW_SEEDS}
 MUTANT_RUNS = {"raft": 20_000, "flows": 1000, "keys": 1000, "tracking": 100}
 
-# Known defects. `--tracking --replay SEED` shows each.
-FAILING_TRACKING_SEEDS = []
-
 
 def simulate(model, *options):
     return run(*WHEN_IDLE, SIMULATOR, *([] if model == "raft" else [f"--{model}"]), *options)
@@ -34,13 +31,6 @@ def test_first_seeds(model):
 @mark.parametrize("model", ALL_RUNS)
 def test_further_seeds(model):
     search(model, SEED + SHORT_RUNS[model], max(1, ALL_RUNS[model] - SHORT_RUNS[model]))
-
-
-@mark.long
-@mark.xfail(strict=True)
-@mark.parametrize("seed", FAILING_TRACKING_SEEDS)
-def test_known_tracking_defect_is_fixed(seed):
-    search("tracking", seed, 1)
 
 
 @mark.parametrize("model", MUTANT_RUNS)

@@ -2,6 +2,7 @@
 
 import contextlib
 import re
+import select
 import socket
 import subprocess
 import threading
@@ -13,7 +14,7 @@ from cluster import SLOWNESS
 from harness.waiting import wait_until
 from lan import answers, host_address, say, sh, socket_at
 from pytest import mark
-from shop import TCP, VIP, VM, both, tenant
+from shop import TCP, UDP, VIP, VM, both, tenant
 
 pytestmark = [mark.cluster, mark.long, mark.alone]
 SECOND_VIP = "10.9.0.2"
@@ -106,6 +107,40 @@ def test_idle_connections_survive_collisions(site, frontends, event):
             reused.add(client.getsockname()[1])
     assert len(reused & idle.keys()) > 40
     assert all(say(client).startswith("server") for client in idle.values())
+
+
+@mark.parametrize("sizes", [(3000, 1), (1, 3000), (3000, 3000)], ids=str)
+def test_fragmented_sessions_keep_their_tuple_at_the_server(lan, sizes):
+    """One socket sends to two hosts' published ports before either request gets its reply."""
+    lan.build(3)
+    members = [VM(lan, f"server{n}", f"n{n}", 2, 10 + n, security="web") for n in (2, 3)]
+    shop = tenant(members)
+    shop["routers"]["gw"]["publish"] += both(port=9000, pool="www")
+    shop["securityGroups"]["web"]["in"] += both(port=9000)
+    lan.apply({"tenants": {"shop": shop}})
+    frontends = [(host_address(n), 9000) for n in (1, 3)]
+    for host, _ in frontends:
+        answers("server", lan.far, host, 80)
+    servers = [socket_at(member.place, socket.AF_INET, UDP) for member in members]
+    for server in servers:
+        server.bind(("", 9000))
+    collisions = 0
+    for port in range(40_000, 40_040):
+        with socket_at(lan.far, socket.AF_INET, UDP) as client:
+            client.settimeout(10 * SLOWNESS)
+            client.bind(("", port))
+            # A lone request shifts the first host's round robin against the second's.
+            targets = frontends[:1] if port % 5 == 0 else frontends
+            requests = []
+            for frontend, size in zip(targets, sizes):
+                client.sendto(bytes(size), frontend)
+                (server,), _, _ = select.select(servers, [], [], 10 * SLOWNESS)
+                requests.append((frontend, server, *server.recvfrom(9000)))
+            for frontend, server, data, sender in requests:
+                server.sendto(data, sender)
+                assert client.recvfrom(9000) == (data, frontend)
+                collisions += sender[1] != port
+    assert collisions > 0
 
 
 def restore_milliseconds(lan, host):

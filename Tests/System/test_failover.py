@@ -11,7 +11,7 @@ from cluster import SLOWNESS
 from harness.waiting import wait_until
 from lan import answers, sh, socket_at
 from pytest import mark
-from shop import TCP, UDP, VIP, VM, address, both, subnets, tenant
+from shop import TCP, UDP, VIP, VM, address, both, subnets, tenant, upcalls
 
 pytestmark = mark.cluster
 SECOND_VIP = {4: "10.9.0.2", 6: "fd00:9::2"}
@@ -227,3 +227,41 @@ def test_idle_connections_survive_collisions_after_a_failover(lan, kind):
     for connection in new:
         connection.reply()
     exchange(new + idle)
+
+
+@mark.long
+def test_a_busy_uplink_needs_no_upcalls_beside_the_clients_of_another(lan):
+    site = Site(lan, Uplinks)
+    idle = site.open_all_kinds([TCP])
+    site.await_replication(idle)
+    fail_over(site, crashes=False)
+    sh(site.client, f"ip address add {address(3, 51)} dev lo; ip route add {VIP[4]} via {address(12, 1)} src {address(3, 51)}")
+
+    def is_fast():
+        before = upcalls(lan)
+        for _ in range(200):
+            site.connect(VIP[4], TCP)
+        return upcalls(lan) - before < 20
+
+    assert any(is_fast() for _ in range(20))
+    exchange(idle)
+
+
+@mark.long
+def test_unanswered_sessions_by_two_uplinks_get_different_tuples(lan):
+    """ECMP puts them on the slow path."""
+    site = Site(lan, Uplinks)
+    for route in site.edge.shop["routers"]["gw"]["routes"]:
+        route["weight"] = 1
+    lan.apply({"tenants": {"shop": site.edge.shop}})
+    sh(site.client, f"ip route add {SECOND_VIP[4]} via {address(12, 1)} src {address(3, 50)}")
+    seen = []
+    for port in range(30_000, 30_020):
+        with socket_at(site.client, socket.AF_INET, UDP) as client:
+            client.bind(("", port))
+            # A lone request shifts the first gateway's round robin against the second's.
+            for vip in [VIP[4]] if port % 5 == 0 else [VIP[4], SECOND_VIP[4]]:
+                client.sendto(b"?", (vip, PORT))
+                (listener,), _, _ = select.select(site.listeners, [], [], 10 * SLOWNESS)
+                seen.append((listener, listener.recvfrom(9)[1]))
+    assert len(set(seen)) == len(seen)

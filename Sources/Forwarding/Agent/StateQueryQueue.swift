@@ -143,11 +143,15 @@ extension PacketThread {
     /// Has the node ask whether other hosts know a connection with the replies of a new one. Returns whether it should.
     ///
     /// A node that has just started lacks rows. And a server's zone can't tell two reservations apart, so it misses a client that
-    /// sends fragments to two hosts' published ports.
+    /// sends datagrams to two hosts' published ports.
     func doubtNewTranslations(at port: PortIndex) -> Bool {
-        guard simulator.verdict.translations.contains(where: { $0.isNew && $0.keepsSource }),
-            !isCaughtUp || simulator.isFragmentedDatagram && epoch.fabric.ports[Int(port.value)].isOutside
-        else { return false }
+        guard let new = simulator.verdict.translations.first(where: { $0.isNew && $0.keepsSource }) else {
+            return false
+        }
+        let isPublished = epoch.fabric.ports[Int(port.value)].isOutside && new.original.ipProtocol == IPProtocol.udp
+        guard !isCaughtUp || isPublished && (simulator.verdict.tracking != nil || simulator.isFragmentedDatagram) else {
+            return false
+        }
         for use in simulator.verdict.translations where use.isNew && use.keepsSource {
             simulator.noteMissing(.translation(use.reply, zone: use.zone))
         }

@@ -69,6 +69,8 @@ package struct Simulator: ~Copyable {
     package var isSenderBusy = false
     /// The target of an entry that an earlier packet committed while this one waited for the node.
     package var committedTarget: UInt32?
+    /// The server that has returned a first fragment for another source port. The later fragments are there already.
+    package var serverOfFragments: IPAddress?
     /// The rows to borrow for an ICMP error, if its sender's entry has decided between two records.
     package var rowsOfError: [PathRow]?
     /// Source ports that a zone has refused for the connection that is being decided.

@@ -7,6 +7,7 @@ import Datapath
 import Docker
 import Encryption
 import Endpoints
+import Fabric
 import FlowState
 import FlowTables
 import Founding

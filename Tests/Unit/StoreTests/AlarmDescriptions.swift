@@ -211,9 +211,9 @@ extension Alarm.Kind {
         case .capacity:
             """
             * **Cause:** In the last five minutes, this host has refused a tenant's connection, lease, route or other flow \
-            state, because of a [tenant quota](manifest.md#tenant-quotas) or a [full table](limits.md#per-host-limits). \
+            state, because of a [tenant quota](manifest.md#tenant-quotas) or a [full table or queue](limits.md#per-host-limits). \
             The alarm names the tenant and the limit.
-            * **Impact:** Existing connections and other tenants aren't affected. `selvage trace` shows the same limit. \
+            * **Impact:** Existing connections stay open. A `selvage trace` from a port on this host shows the limit. \
             A full flow table drops nothing, but slows the tenant's new traffic down.
             * **Action:** Raise the quota that the alarm names, or find the source of the load with `selvage observe`.
             """

@@ -104,6 +104,8 @@ extension PacketThread {
                 TrackingLabel(isClient: true, peer: TrackingLabel.reservationPeer), isReply: false)
         }
         simulator.takenPorts = [packet.key.sourcePort]
+        if !packet.key.isTrackable { simulator.serverOfFragments = packet.key.ipDestination }
+        defer { simulator.serverOfFragments = nil }
         decide(kept: original, at: client, .last, thread)
         return true
     }

@@ -25,7 +25,11 @@ extension Simulator {
         let asked = key.destinationPort &+ target.portOffset
         if let hash = assumed?.target { return keepMember(hash, of: pool, index, asked: asked, place) }
         var chosen: (MemberRecord, String)?
-        if let pool { chosen = chooseByLocality(pool, index, place) }
+        if let server = serverOfFragments {
+            let members = UnsafeBufferPointer(start: pool?.members, count: pool?.memberCount ?? 0)
+            chosen = members.first { $0.address == server }.map { ($0, "it has the other fragments") }
+        }
+        if chosen == nil, let pool { chosen = chooseByLocality(pool, index, place) }
         if chosen == nil, fallback == nil, let pool {
             // A host whose node is down may still forward, or be back before the client gives up.
             translating.acceptsLostHosts = true
