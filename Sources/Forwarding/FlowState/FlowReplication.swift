@@ -125,6 +125,8 @@ package final class FlowReplication: Sendable {
     /// See ``CatchUp/mayPickUp(now:)``.
     package func mayPickUp(now: UInt64) -> Bool { catchUp.withLock { $0.mayPickUp(now: now) } }
     package func comparedInFull(with peer: PeerID, now: UInt64) {
+        // From now on, queries don't wait for silent peers.
+        if status(of: peer)?.heard == nil { noteContact(with: peer, now: now) }
         catchUp.withLock { $0.compared(peer, now: now) }
         table.recordRequestNews.closure?()
     }
@@ -333,6 +335,7 @@ package final class FlowReplication: Sendable {
                 if isNew { merge(rows, now, &news) }
             case .found(let rows): merge(rows, now, &news)
             case .wanted(let keys):
+                noteContact(with: peer, now: now)
                 do throws(MalformedBytes) {
                     var unknown: Set<Tag> = []
                     let rows = try table.find(keys, now: now, unknown: &unknown)
@@ -359,7 +362,7 @@ package final class FlowReplication: Sendable {
                 sendRecordRequests(now)
             case .publish(let id, let port):
                 // A peer that has just started must count as heard, or it gets no rows.
-                perform(table.replicationLog.replicator.withLock { $0.received(frame, from: peer, now: now) }, now)
+                noteContact(with: peer, now: now)
                 let request = RecordRequests.Received(peer: peer, id: id, port: port)
                 if recordRequests.withLock({ $0.note(request, now: now) }) { table.recordRequestNews.closure?() }
                 sendRecordRequests(now)
@@ -373,6 +376,10 @@ package final class FlowReplication: Sendable {
 
     private func merge(_ rows: [UInt8], _ now: UInt64, _ news: inout Set<Tag>) {
         do throws(MalformedBytes) { try table.merge(rows, now: now, &news) } catch { spoil() }
+    }
+
+    private func noteContact(with peer: PeerID, now: UInt64) {
+        table.replicationLog.replicator.withLock { $0.noteContact(with: peer, now: now) }
     }
 
     private func spoil() { counted.withLock { $0.malformed &+= 1 } }

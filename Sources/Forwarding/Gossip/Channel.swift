@@ -75,6 +75,8 @@ struct Channel: Sendable {
     /// Time by which the peer must get an acknowledgement; `nil`: it has it already.
     private var acknowledgeAt: UInt64?
     private var heard: UInt64?
+    /// The peer's last sign of life outside this channel.
+    private var contact: UInt64?
     private var isToCompare = false
 
     private var counts = ChannelCounts()
@@ -107,8 +109,10 @@ struct Channel: Sendable {
 
     func hasAcknowledged(through entry: UInt64) -> Bool { cursor > entry && !sent.contains { $0.first <= entry } }
 
+    mutating func noteContact(_ now: UInt64) { contact = now }
+
     func hears(_ now: UInt64, _ options: ReplicatorOptions) -> Bool {
-        heard.map { now < $0 &+ options.silence } ?? false
+        heard.map { now < $0 &+ options.silence } == true || contact.map { now < $0 &+ options.silence } == true
     }
 
     // MARK: - Sending

@@ -128,6 +128,11 @@ package struct Replicator: Sendable {
         return peers[place].receive(number, now, options)
     }
 
+    /// Notes a sign of life outside the channel. A peer's first beacon is often lost, because the keys aren't known yet.
+    package mutating func noteContact(with id: PeerID, now: UInt64) {
+        if let place = places[id] { peers[place].noteContact(now) }
+    }
+
     /// Handles a frame without rows.
     package mutating func received(_ frame: GossipFrame, from id: PeerID, now: UInt64) -> [Effect] {
         guard let place = places[id] else { return [] }

@@ -231,6 +231,16 @@ private func masquerade(_ port: UInt16, as translated: UInt16) -> TranslationUse
         #expect(hosts.hosts[2].table.translation(masquerade(2, as: 7000).reply, zone: zone) != nil)
     }
 
+    @Test func `a peer that has compared its tables gets rows before its first beacon`() {
+        for hasCompared in [false, true] {
+            let hosts = Hosts(2)
+            if hasCompared { hosts.hosts[0].replication.comparedInFull(with: hosts.hosts[1].id, now: hosts.now) }
+            hosts.learn(0, .connection(tcp(1), zone: zone, flags: 0x02), first: [1])
+            hosts.deliver()
+            #expect((hosts.connection(1, tcp(1), zone: zone) != nil) == hasCompared)
+        }
+    }
+
     @Test func `who asked for a connection in vain is known for a second, until it begins`() {
         let hosts = Hosts(3)
         hosts.run(for: 20_000_000)
