@@ -79,7 +79,7 @@ extension PacketThread {
         }
         if lacksState, simulator.verdict.outputs.isEmpty, holdsForState(packet, at: port, attempt) { return false }
         // A restore can derive the reservations of translations from their rows, but not those of other sessions.
-        if reservedLabel != nil, simulator.verdict.translations.isEmpty,
+        if reservedLabel != nil, simulator.isPlainFragmentedRequest,
             let zone = epoch.tracking.zones[epoch.fabric.tag(port)]
         {
             collector?.publish(packet.key.tuple, in: zone, now: now)

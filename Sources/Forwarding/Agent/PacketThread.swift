@@ -100,6 +100,8 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
     /// The label of the reservation that was made for the packet in hand. Its connection's later packets will match it.
     var reservedLabel: TrackingLabel?
     var wantBudget = EventBudget(perSecond: AgentLimits.wantsPerSecond)
+    /// The part of it that new sessions at published ports may use. Outsiders must not crowd out the queries of open connections.
+    var doubtBudget = EventBudget(perSecond: AgentLimits.wantsPerSecond / 4)
     /// Flows that drop packets because no host knew their connection, with the time of that decision.
     var flowsMissingState: [FlowID: UInt64] = [:]
     /// The same in order of time, with outdated entries of flows that were decided again since.

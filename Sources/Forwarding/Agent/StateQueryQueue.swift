@@ -149,9 +149,8 @@ extension PacketThread {
             return false
         }
         let isPublished = epoch.fabric.ports[Int(port.value)].isOutside && new.original.ipProtocol == IPProtocol.udp
-        guard !isCaughtUp || isPublished && (simulator.verdict.tracking != nil || simulator.isFragmentedDatagram) else {
-            return false
-        }
+        let mayCollide = isPublished && (simulator.verdict.tracking != nil || simulator.isFragmentedDatagram)
+        guard !isCaughtUp || mayCollide && doubtBudget.take(now: now) else { return false }
         for use in simulator.verdict.translations where use.isNew && use.keepsSource {
             simulator.noteMissing(.translation(use.reply, zone: use.zone))
         }

@@ -93,6 +93,7 @@ import Wire
             scene.state.connections(limit: 9) { _ in true }.map(\.life.phase)
         }
         scene.send(segment(0x02), port: 1)
+        scene.send(synAck, port: 2)
         scene.send(segment(0x10), port: 1)
         #expect(phase() == [.open])
         // Its flow carries a reset, which is known when statistics are read.

@@ -59,7 +59,7 @@ extension ConnectionCollector {
             }
             progress.barriers.append(Barrier(zones: closed, began: now, hasLostEntries: trustsOwnRecords))
             prepare(closed, now: now)
-            // Existing connections then don't wait for the other hosts.
+            // Existing connections then don't wait for the other hosts, except at the servers of published ports.
             if trustsOwnRecords { restore(closed, isClosed: true, isEarly: true, now: now) { _, _ in true } }
         }
         progress.barriers = progress.barriers.compactMap { advance($0, now: now) }

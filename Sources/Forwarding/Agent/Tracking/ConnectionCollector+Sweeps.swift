@@ -18,8 +18,11 @@ extension ConnectionCollector {
     func sweep(_ requested: TrackerSweep, _ progress: inout Progress, now: UInt64) {
         progress.nextSweep = now &+ Self.sweepInterval
         // Quotas count records. Single UDP exchanges need one only if the table has enough entries to reach a quota.
-        let withQuotas = tenantsNearQuotas(assumingAllEntries: true).counted
-        let scope = withQuotas.isSubset(of: exchange(&progress.fullyRecorded, with: withQuotas)) ? requested : .all
+        let near = tenantsNearQuotas(assumingAllEntries: true).counted
+        let scope = near.isSubset(of: progress.fullyRecorded) ? requested : .all
+        // Tenants leave only at reviews, so that one at the threshold doesn't cause further reviews.
+        let withQuotas = requested == .all ? near : near.union(progress.fullyRecorded)
+        progress.fullyRecorded = withQuotas
         var (seen, count): (Set<Tag>, UInt64) = ([], 0)
         withBatch(now) { batch in
             visit(scope, &batch) { entry, batch in
@@ -94,7 +97,7 @@ extension ConnectionCollector {
         let life = isReservation ? lifeOfRows(entry, at: port, &batch) : nil
         var current = isReservation ? entry.following(life) : entry
         // A server's entry doesn't see fragments, but must keep the tuple for as long as they pass.
-        if !entry.label.isClient, entry.phase == .answered,
+        if !entry.label.isClient, entry.tuple.ipProtocol == IPProtocol.udp,
             let record = state.liveRecord(of: entry.tuple.reversed, sentBy: batch.view.fabric.trackingID(of: port)),
             record.value.label.isReservation
         {

@@ -16,7 +16,7 @@ extension Simulator {
     }
 
     /// Whether it is such a request that only firewalls track. Its smaller datagrams and replies must not get entries beside the rows.
-    var isPlainFragmentedRequest: Bool {
+    package var isPlainFragmentedRequest: Bool {
         mutating get {
             verdict.translations.isEmpty && isFragmentedDatagram && !verdict.connections.isEmpty
                 && !verdict.connections.contains(where: \.isReturn)

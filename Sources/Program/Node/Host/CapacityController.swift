@@ -87,7 +87,7 @@ extension Alarm {
                 ("this host has no copy of further connections", "\(flood), or shorten the tenant's `timeouts`")
             case .heldPackets:
                 (
-                    "further packets are dropped",
+                    "further packets may be dropped",
                     "look for a slow or unreachable host with selvage state peers, and for a flood with selvage observe"
                 )
             case .serverPorts:
