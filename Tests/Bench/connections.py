@@ -160,8 +160,8 @@ def loads(tool):
             port = str(53 if first_port == 53 else first_port + turn)
             count = int(run(tool, "exchanges", *places, *flags, "--destination", address, "--port", port, "--seconds", "1"))
             if flags:
-                # Nodes write the rows of UDP exchanges afterwards. That belongs to this turn's processor time, not to the next turn.
-                time.sleep(2)
+                # Nodes sweep UDP entries until these are idle. That belongs to this turn's processor time, and must not slow the next.
+                time.sleep(2 if first_port == 53 else 5)
             return count, 0
 
         return load
