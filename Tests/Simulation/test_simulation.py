@@ -33,6 +33,12 @@ def test_further_seeds(model):
     search(model, SEED + SHORT_RUNS[model], max(1, ALL_RUNS[model] - SHORT_RUNS[model]))
 
 
+@mark.long
+@mark.xfail(strict=True, reason="flows keep committing until the node notices the flush")
+def test_no_connection_opens_in_a_flushed_table():
+    assert "met a flushed table" not in simulate("tracking", "--from", 1, "--seeds", 300)
+
+
 @mark.parametrize("model", MUTANT_RUNS)
 def test_planted_bugs_are_found(model):
     simulate(model, "--mutants", "--seeds", MUTANT_RUNS[model], *by_depth([], ["--search"]))
