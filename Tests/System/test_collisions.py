@@ -143,6 +143,17 @@ def test_fragmented_sessions_keep_their_tuple_at_the_server(lan, sizes):
     assert collisions > 0
 
 
+def test_trace_knows_that_a_fragment_has_moved_a_session_to_the_slow_path(site):
+    with socket_at(site.client.place, socket.AF_INET, UDP) as client:
+        client.settimeout(10 * SLOWNESS)
+        client.connect((VIP[4], 8080))
+        packet = "udp {}:{} > {}:8080".format(*client.getsockname(), VIP[4])
+        for size, path in (1, "fast path"), (3000, "slow path"):
+            client.send(bytes(size))
+            client.recv(9000)
+            assert path in site.lan.ask("n1", "trace", "shop/b1/client", packet)
+
+
 def restore_milliseconds(lan, host):
     found = re.search(r"conntrack restore milliseconds +(\d+)", lan.ask(host, "datapath", "--host", host))
     return int(found[1]) if found else 0

@@ -135,9 +135,11 @@ extension PacketThread {
     }
 
     /// Whether the last simulated packet would begin a connection that another host may still know, because this node has just
-    /// started.
+    /// started. A datagram that security groups drop begins one too, whose rows would replace those of the open session.
     var mayRepeatConnection: Bool {
-        !simulator.verdict.missed.isEmpty && simulator.verdict.beginsConnection && !isCaughtUp
+        !simulator.verdict.missed.isEmpty
+            && (simulator.verdict.beginsConnection || simulator.verdict.connections.contains(where: \.isBlocked))
+            && !isCaughtUp
     }
 
     /// Has the node ask whether other hosts know a connection with the replies of a new one. Returns whether it should.

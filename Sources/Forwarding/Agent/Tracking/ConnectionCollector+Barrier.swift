@@ -188,11 +188,11 @@ extension ConnectionCollector {
     }
 
     /// Decides between records with one tuple: first what the server's zone has claimed, then answered connections, then
-    /// UDP sessions that may have been answered since their record was written.
+    /// those that may have been answered since their record was written.
     private func rank(of record: StoredRecord, isOutdated: Bool) -> Int {
         let claim = state.record(EntryKey(owner: record.value.server, record.value.delivered))?.value
         if let claim, claim.isClaim, claim.claimant == record.value.claimant { return 3 }
-        return record.value.phase.isAnswered ? 2 : record.value.phase == .unanswered && isOutdated ? 1 : 0
+        return record.value.phase.isAnswered ? 2 : isOutdated ? 1 : 0
     }
 
     /// Whether a record is the reservation of an earlier connection. Rows own the present one, and reach other hosts sooner.

@@ -62,6 +62,7 @@ extension Simulator {
         guard !verdict.outputs.isEmpty, !verdict.connections.isEmpty || !verdict.translations.isEmpty else {
             return (nil, nil)
         }
+        let hasRows = isKnownConnection && !packet.key.isSYN
         var obstacle: TrackingObstacle?
         if !packet.key.isTrackable {
             obstacle = .otherPacket
@@ -69,6 +70,7 @@ extension Simulator {
             obstacle = attempt(packet, at: port, zone, Assumption(role: .opening))
             if let shortage = verdict.shortage { return (nil, shortage) }
             if obstacle == nil, verdict.tracking == nil { obstacle = .equalRoutes }
+            if obstacle == nil, hasRows { obstacle = .earlierPacket }
         } else if !scope.missingKernelFeatures.isEmpty, fabric.isTrackable(port) {
             let features = scope.missingKernelFeatures.joined(separator: " and ")
             return ("slow path: the node tracks the connection, because this host's kernel lacks \(features)", nil)

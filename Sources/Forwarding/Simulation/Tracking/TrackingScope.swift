@@ -77,6 +77,7 @@ package enum TrackingObstacle: String, Sendable {
     case equalRoutes = "it takes an ECMP route"
     case mayBeReply = "it could be the reply to a translated connection"
     case floatingOwner = "it goes from outside to the private address of a floating IP"
+    case earlierPacket = "an earlier packet needed that, such as a fragment"
     case otherTarget = "its server has changed"
     case otherOwner = "a connection with the same ports came in by another port"
     case severalTranslations = "more than one router applies NAT to it"
