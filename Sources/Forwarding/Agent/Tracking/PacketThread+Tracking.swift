@@ -207,8 +207,8 @@ extension PacketThread {
         let isError = query.tuple.ipProtocol != packet.key.ipProtocol
         let attachment = epoch.fabric.ports[Int(port.value)].attachment
         guard isStateful || isError, attachment == .local || attachment == .remote else { return .nothing }
-        // The last packets of a port that has moved away only borrow a record's rows.
-        if attachment == .remote { query.handsOver = false }
+        // The last packets of a port that has moved away only borrow a record's rows, except for fragments that lack them.
+        if attachment == .remote, packet.key.isTrackable || !lacksState { query.handsOver = false }
         let isOwned =
             query.handsOver && state.liveRecord(of: query.tuple, sentBy: query.sender)?.value.isOwnedByEntry == true
         // A datagram that rows let through usually begins its connection.

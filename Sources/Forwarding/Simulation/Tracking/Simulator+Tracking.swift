@@ -33,13 +33,18 @@ extension Simulator {
         if !packet.key.isTrackable {
             if let tuple = Self.tupleOfErrorSender(packet) {
                 walk(packet, at: port, borrowingFor: tuple)
+            } else if packet.key.ipFragment == FragmentKind.first, isLingering(port) {
+                // Later fragments couldn't follow borrowed rows.
+                walk(packet, at: port)
+                refuseLingeringOpening(at: port)
             } else {
                 walk(packet, at: port)
             }
         } else if let zone {
             simulateTracked(packet, at: port, zone)
-        } else if scope.hasRecords, portRecords[Int(port.value)].attachment == .remote {
-            simulateLingering(packet, at: port)
+        } else if isLingering(port) {
+            walk(packet, at: port, borrowingFor: packet.key.tuple)
+            refuseLingeringOpening(at: port)
         } else {
             walk(packet, at: port)
         }
@@ -66,9 +71,13 @@ extension Simulator {
         }
     }
 
-    /// The port has moved to another host, whose zone is the only one that may open its translated connections.
-    private mutating func simulateLingering(_ packet: borrowing SimulatedPacket, at port: PortIndex) {
-        walk(packet, at: port, borrowingFor: packet.key.tuple)
+    /// Whether a port that still sends here has moved to another host.
+    private func isLingering(_ port: PortIndex) -> Bool {
+        scope.hasRecords && fabric.ports[Int(port.value)].attachment == .remote
+    }
+
+    /// Only the new host's zone may open such a port's translated connections.
+    private mutating func refuseLingeringOpening(at port: PortIndex) {
         if fabric.isTrackable(port), verdict.translations.contains(where: { $0.isNew && $0.keepsSource }) {
             refuse(.notHere)
         }
