@@ -252,10 +252,12 @@ extension ConnectionLife {
         {
             return otherStamp > stamp
         }
+        // A half-closed connection may have ended, if only a flow has counted its second FIN.
+        let margin: UInt64 = other.phase == .closing ? 1_000_000_000 : 0
         return switch (isShared, other.isShared) {
         case (false, false): other.used >= used
         // Ages are rounded, so a connection's last packet may seem later than the SYN that followed it.
-        case (false, true): otherStamp > stamp || other.used > used && !other.isFinished
+        case (false, true): otherStamp > stamp || other.used > used + margin && !other.isFinished
         case (true, false): otherStamp > stamp && other.used >= used
         case (true, true): otherStamp == stamp ? nil : otherStamp > stamp
         }
