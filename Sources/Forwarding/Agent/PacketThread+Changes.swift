@@ -271,8 +271,7 @@ extension PacketThread {
                 {
                     resimulate(old.key, isWide: true)
                 }
-                // The journal lacks the connection. A new row would replace those of other hosts, and a reply would lose its NAT.
-                if mayRepeatConnection || lacksState && !simulator.verdict.outputs.isEmpty && !isCaughtUp {
+                if awaitsOtherTables(old) {
                     undecided[Self.catchUpTag, default: []].append(old)
                     continue
                 }
@@ -307,6 +306,18 @@ extension PacketThread {
             }
             thread.remove(id)
         }
+    }
+
+    /// Whether the journal lacks the connection of the inherited flow that was simulated last, and other hosts may have it. A new row
+    /// would replace theirs, and a reply would lose its NAT. Removing the flow would lose the only evidence of a first reply.
+    private func awaitsOtherTables(_ flow: InheritedFlow) -> Bool {
+        if mayRepeatConnection { return true }
+        guard lacksState, !isCaughtUp else { return false }
+        if !simulator.verdict.outputs.isEmpty { return true }
+        let used = flow.statistics.usedNanoseconds
+        for case .connection(let tuple, let zone) in simulator.verdict.missed
+        where state.hasEnded(.connection(tuple, zone: zone), used: used, now: now) { return false }
+        return used > 0
     }
 
     func ask(_ query: NeighborQueue.Query, _ thread: any DatapathThread) {
