@@ -311,7 +311,7 @@ extension PacketThread {
     /// Whether the journal lacks the connection of the inherited flow that was simulated last, and other hosts may have it. A new row
     /// would replace theirs, and a reply would lose its NAT. Removing the flow would lose the only evidence of a first reply.
     private func awaitsOtherTables(_ flow: InheritedFlow) -> Bool {
-        if mayRepeatConnection { return true }
+        if mayRepeatConnection || !isCaughtUp && contradictsReservation(flow.key) { return true }
         guard lacksState, !isCaughtUp else { return false }
         if !simulator.verdict.outputs.isEmpty { return true }
         let used = flow.statistics.usedNanoseconds

@@ -187,6 +187,10 @@ extension PacketThread {
     /// repeats it.
     func comesTooEarly(_ key: FlowKey) -> Bool {
         guard let replication = epoch.replication else { return false }
+        // The first table to arrive may have the rows of an earlier connection with the same ports.
+        if key.trackingMatch?.label.isReservation == true, !key.isSYN, !isCaughtUp, contradictsReservation(key) {
+            return true
+        }
         return picksUp(key) && !replication.mayPickUp(now: now) || givesAddress && !replication.isCaughtUp
     }
 
