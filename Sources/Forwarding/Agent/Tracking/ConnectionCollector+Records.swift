@@ -93,6 +93,8 @@ extension ConnectionCollector {
             record.traits.insert(.singleExchange)
         }
         record.lifetimeSeconds = UInt32(lifetime(of: entry, for: record.charged) / 1_000_000_000)
+        // Hosts may keep rows a quarter longer. Without the record, the server's zone would take their requests for collisions.
+        if entry.label.isReservation { record.lifetimeSeconds += record.lifetimeSeconds / 4 }
         // A restore prefers the newer of two records with one server's tuple. The rival's connection may have ended unseen.
         let rival = state.liveRecord(of: record.delivered.reversed, sentBy: record.server).flatMap {
             $0.key != key && $0.used < entry.used && entry.phase.isAnswered ? $0.stamp : nil
