@@ -1,8 +1,10 @@
 """Two tenants behind one uplink, with default settings. Neither can use up what the other needs."""
 
 import json
+import re
 import socket
 import struct
+import time
 from types import SimpleNamespace
 
 import hosts
@@ -137,6 +139,22 @@ def test_many_open_connections_of_one_tenant_leave_room_for_another(site):
 def test_fragments_pass_for_as_long_as_they_are_sent(site, count):
     exchange_datagrams(site, "bank", vip("bank"), count, size=2000, clients=10)
     assert answers("game", site.internet, vip("game"), 8080, UDP, size=2000)
+
+
+@mark.long
+def test_fragments_keep_their_next_hop_resolved(site):
+    """An unused neighbor expires within 45 seconds, and only a few packets can wait for it then."""
+
+    def parked():
+        return re.findall(r"parked +\d+", site.lan.ask("n2", "datapath", "--host", "n2"))
+
+    # The peer's own ARP requests would refresh its entry, at random times.
+    sh(site.internet, "ip neighbor change 100.64.0.2 dev eth0 nud permanent")
+    before, end = parked(), time.monotonic() + 55
+    while time.monotonic() < end:
+        exchange_datagrams(site, "bank", vip("bank"), 160, size=6000, clients=1)
+        time.sleep(0.2)
+    assert parked() == before
 
 
 def test_a_quota_is_a_hard_limit_with_an_alarm(site):

@@ -112,6 +112,8 @@ package enum AgentLimits {
     static let freeRuleSteps = 8192
     /// That share, in steps a second on each packet thread. A tenth may be used at once.
     static let ruleStepsPerSecond: UInt64 = 10_000_000
+    /// Tags that a packet thread remembers for fragments without flows. Beyond them, it starts afresh.
+    static let tagsOfFragments = 65_536
     /// Distinct tags of one flow. A flow with more isn't installed.
     package static let tagsPerFlow = 512
 }

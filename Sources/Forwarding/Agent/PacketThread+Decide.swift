@@ -97,6 +97,12 @@ extension PacketThread {
         let isOfFlood = isOfFlood(at: port)
         counters.lostCopies &+= UInt64(simulator.lostCopies)
         if simulator.verdict.isCacheable, !begins, !isOfFlood, !isOpening(packet.key) { install(decision, thread) }
+        if packet.key.ipFragment == FragmentKind.first || simulator.verdict.fragmentSize > 0,
+            !simulator.verdict.isCacheable
+        {
+            if tagsOfFragments.count > AgentLimits.tagsOfFragments { tagsOfFragments = [] }
+            tagsOfFragments.formUnion(simulator.verdict.tags)
+        }
         report(simulator.verdict, packet.key, at: port)
         // A flow that passes a packet up has counted it, as passed.
         if packet.cookie != ActionCookies.tooLong || simulator.verdict.drop != nil {

@@ -46,7 +46,7 @@ extension PacketThread {
         return peers
     }
 
-    /// Confirms entries that expire soon. A station is still there if packets come from it. A neighbor is queried if flows use it.
+    /// Confirms entries that expire soon. A station is still there if packets come from it. A neighbor is queried if flows or fragments use it.
     func confirm(_ expiring: [Learned], _ thread: any DatapathThread) {
         var newEntries = NewLogEntries()
         for learned in expiring {
@@ -64,7 +64,7 @@ extension PacketThread {
                 if isThere { _ = state.learn(learned, now: now, newEntries: &newEntries) }
             case .connection, .translation, .fragment, .lease, .member, .balance: break
             case .neighbor(let address, _, let port):
-                var isUsed = false
+                var isUsed = tagsOfFragments.remove(learned.tag) != nil
                 flows.visit(with: [learned.tag]) { _ in
                     isUsed = true
                     return false

@@ -87,6 +87,8 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
     var flowShares: [UInt32: FlowShare] = [:]
     var standing: [Arrival: FlowID] = [:]
     var neighborQueue = NeighborQueue()
+    /// What translated fragments have depended on. They get no flows, which would show that their neighbors are in use.
+    var tagsOfFragments: Set<Tag> = []
     /// Flows of an earlier run that can't be decided before a neighbor answers. They stay in the datapath meanwhile.
     var undecided: [Tag: [InheritedFlow]] = [:]
     /// When this run took over the flows of the last one.
