@@ -77,7 +77,15 @@ extension PacketThread {
             sendGenerated(thread, generation: 0)
             return true
         }
-        if lacksState, simulator.verdict.outputs.isEmpty, holdsForState(packet, at: port, attempt) { return false }
+        if lacksState, simulator.verdict.outputs.isEmpty {
+            if holdsForState(packet, at: port, attempt) { return false }
+            // A router must not reset a connection whose rows are only on a host that hasn't replied yet.
+            if packet.key.ipProtocol == IPProtocol.tcp, !packet.key.isSYN, !simulator.verdict.packets.isEmpty,
+                !isCaughtUp
+            {
+                simulator.refuse(.notCaughtUp)
+            }
+        }
         // A restore can derive the reservations of translations from their rows, but not those of other sessions.
         if reservedLabel != nil, simulator.isPlainFragmentedRequest,
             let zone = epoch.tracking.zones[epoch.fabric.tag(port)]

@@ -68,6 +68,10 @@ extension Simulator {
             }
         } else {
             walk(packet, at: port)
+            // A flow would send the replies of the tuple's next connection on without NAT, until its rows arrive.
+            if packet.key.trackingMatch?.isReply == true, verdict.translations.isEmpty, !verdict.outputs.isEmpty {
+                for case .translation in verdict.missed { verdict.isCacheable = false }
+            }
         }
     }
 
