@@ -12,6 +12,12 @@ FLOW_SEEDS = int(os.environ.get("FLOW_SEEDS", by_depth(30, 1000)))
 SHORT_RUNS = {"raft": 100, "flows": 4, "keys": 50, "tracking": 4}
 ALL_RUNS = {"raft": SEEDS, "flows": FLOW_SEEDS, "keys": SEEDS, "tracking": by_depth(1, 2) * FLOW_SEEDS}
 MUTANT_RUNS = {"raft": 20_000, "flows": 1000, "keys": 1000, "tracking": 100}
+# Known defects. `--tracking --replay SEED` shows each. Almost any change to tracking gives a seed another run.
+FAILING_TRACKING_SEEDS = [
+    800941,  # An ICMP error follows an expired record, which outranks its owner's newer, unanswered one.
+    801424,  # Just after a flush, a finished connection's rows translate its successor's SYN-ACK.
+    801508,  # A session that is idle for nearly its lifetime isn't restored after its owner's crash.
+]
 
 
 def simulate(model, *options):
@@ -31,6 +37,13 @@ def test_first_seeds(model):
 @mark.parametrize("model", ALL_RUNS)
 def test_further_seeds(model):
     search(model, SEED + SHORT_RUNS[model], max(1, ALL_RUNS[model] - SHORT_RUNS[model]))
+
+
+@mark.long
+@mark.xfail(strict=True)
+@mark.parametrize("seed", FAILING_TRACKING_SEEDS)
+def test_known_tracking_defect_is_fixed(seed):
+    search("tracking", seed, 1)
 
 
 @mark.long
