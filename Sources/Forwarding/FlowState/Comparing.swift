@@ -81,7 +81,7 @@ extension StateTable {
             out.number(part.0.rawValue)
             out.list(part.1.indices.filter { part.1[$0] }) { out, bucket in out.number(UInt16(bucket)) }
         }
-        var (rows, next) = rows(of: differing, from: cursor, now: now)
+        var (rows, next) = rows(of: differing, isFull ? .shared : .settled, from: cursor, now: now)
         if isFull, next == 0 {
             // No checksum covers connections without a reply. A node that has just started would translate them differently.
             var unanswered = ByteWriter()
@@ -96,14 +96,16 @@ extension StateTable {
 
     /// One part of the rows in some buckets, and the cursor of the next part; 0 at the end.
     private func rows(
-        of parts: [(RowKind, [Bool])], from cursor: UInt64, now: UInt64
+        of parts: [(RowKind, [Bool])], _ selection: RowSelection, from cursor: UInt64, now: UInt64
     ) -> (rows: [UInt8], next: UInt64) {
         var out = ByteWriter()
         let first = UInt8(truncatingIfNeeded: cursor >> 32)
-        for (kind, buckets) in parts where kind.rawValue >= first && buckets.contains(true) {
+        for (kind, buckets) in parts
+        where kind.rawValue >= first && (selection == .shared && kind == .entry || buckets.contains(true)) {
             let place = kind.rawValue == first ? Int32(truncatingIfNeeded: UInt32(truncatingIfNeeded: cursor)) : 0
             let next = table(kind).encode(
-                buckets: buckets, all: false, from: place, bytes: StateLimits.answerBytes, now: now, into: &out)
+                buckets: buckets, selection: selection, from: place, bytes: StateLimits.answerBytes, now: now,
+                into: &out)
             if let next { return (out.bytes, UInt64(kind.rawValue) << 32 | UInt64(UInt32(bitPattern: next))) }
         }
         return (out.bytes, 0)
@@ -140,7 +142,7 @@ extension StateTable {
         var parts: [[UInt8]] = []
         var cursor: UInt64 = 0
         repeat {
-            let (rows, next) = rows(of: answer.buckets, from: cursor, now: now)
+            let (rows, next) = rows(of: answer.buckets, .settled, from: cursor, now: now)
             if !rows.isEmpty { parts.append(rows) }
             cursor = next
         } while cursor != 0

@@ -12,6 +12,11 @@ extension EntryKey: LearnedKey {
     /// An unanswered connection may have collided at its server.
     static func rank(_ value: EntryRecord) -> Int? { value.phase.isAnswered ? 1 : 0 }
 
+    /// A zone gives a tuple to one entry at a time.
+    func excludes(_ value: EntryRecord, _ other: EntryKey, _ otherValue: EntryRecord) -> Bool {
+        owner == other.owner && value.translated == otherValue.translated
+    }
+
     var digestKey: UInt64 { tag.bits }
     var family: AddressFamily { tuple.family }
     var tag: Tag { .entry(tuple, sentBy: owner) }

@@ -25,6 +25,8 @@ protocol LearnedKey: Hashable, Sendable {
     func secondaryKeys(_ value: Value) -> [UInt64]
     /// Decides between entries with the same secondary key, ahead of their stamps; `nil`: the entry that changed last wins.
     static func rank(_ value: Value) -> Int?
+    /// Whether two entries can't be true at once, so that the later stamp wins regardless of ranks.
+    func excludes(_ value: Value, _ other: Self, _ otherValue: Value) -> Bool
     /// Key of a list that several entries share.
     var list: UInt64? { get }
     /// Whether the entry ends with a workload. `ends` tells that for two addresses in a zone.
@@ -53,6 +55,7 @@ extension LearnedKey {
     var list: UInt64? { nil }
     func tags(_ value: Value) -> [Tag] { [tag] }
     static func rank(_ value: Value) -> Int? { nil }
+    func excludes(_ value: Value, _ other: Self, _ otherValue: Value) -> Bool { false }
     func isEnded(_ value: Value, _ ends: (IPAddress, IPAddress, _ zone: Tag) -> Bool) -> Bool { false }
     static var logEntries: Int { 1 }
     static func repeatInterval(_ value: Value) -> UInt64 { lifetime(value) / 8 }

@@ -198,7 +198,8 @@ final class LearnedRows<Key: LearnedKey>: RowTable {
         for key in entry.key.secondaryKeys(entry.value) {
             if let rank = Key.rank(entry.value), let held = state.secondaryPlaces[key] {
                 let rival = state.entries[Int(held)]
-                let loses = (Key.rank(rival.value) ?? 0, rival.stamp) >= (rank, entry.stamp)
+                let rivalRank = entry.key.excludes(entry.value, rival.key, rival.value) ? rank : Key.rank(rival.value)
+                let loses = (rivalRank ?? 0, rival.stamp) >= (rank, entry.stamp)
                 if held != place { state.runnersUp[key] = loses ? place : held }
                 if loses { continue }
             }
@@ -427,7 +428,7 @@ final class LearnedRows<Key: LearnedKey>: RowTable {
     }
 
     func encode(
-        buckets: [Bool], all: Bool, from place: Int32, bytes limit: Int, now: UInt64,
+        buckets: [Bool], selection: RowSelection, from place: Int32, bytes limit: Int, now: UInt64,
         into out: inout ByteWriter
     ) -> Int32? {
         var next: Int? = Int(max(0, place))
@@ -435,9 +436,14 @@ final class LearnedRows<Key: LearnedKey>: RowTable {
             let part: [Entry]
             (part, next) = slice(from: first)
             for (place, entry) in zip(first..., part) {
-                guard entry.isTaken, buckets[TableDigest.bucket(entry.key.digestKey)],
-                    entry.replicatedUse &+ entry.lifetime > now &+ (all ? 0 : StateLimits.comparedNanoseconds)
-                else { continue }
+                let end = entry.replicatedUse &+ entry.lifetime
+                let differs = buckets[TableDigest.bucket(entry.key.digestKey)]
+                // No checksum covers an entry in its last eighth.
+                let isSelected =
+                    selection == .settled
+                    ? differs && end > now &+ StateLimits.comparedNanoseconds
+                    : (differs || !entry.isCounted) && end &+ entry.lifetime / 8 > now
+                guard entry.isTaken, isSelected else { continue }
                 write(entry, now, into: &out)
                 if out.bytes.count >= limit { return Int32(place + 1) }
             }

@@ -100,11 +100,8 @@ protocol RowTable: AnyObject, Sendable {
     var digest: TableDigest { get }
     /// Appends the rows of some buckets, starting at a place, until `out` has `limit` bytes. Returns the next place, `nil` at
     /// the end.
-    ///
-    /// - Parameter all: includes rows that only some hosts have, and rows that expire within
-    ///   ``StateLimits/comparedNanoseconds``.
     func encode(
-        buckets: [Bool], all: Bool, from place: Int32, bytes limit: Int, now: UInt64,
+        buckets: [Bool], selection: RowSelection, from place: Int32, bytes limit: Int, now: UInt64,
         into out: inout ByteWriter
     ) -> Int32?
 }
@@ -168,4 +165,14 @@ extension ByteReader {
         let (sum, isMore) = age.addingReportingOverflow(older)
         return overflows || isMore ? .max : sum
     }
+}
+
+/// The rows that a table encodes.
+enum RowSelection {
+    /// For routine comparisons: those that all hosts share for at least ``StateLimits/comparedNanoseconds``.
+    case settled
+    /// For full comparisons: also those near their end, whose last use may not have been replicated.
+    case shared
+    /// Also connections without a reply.
+    case all
 }

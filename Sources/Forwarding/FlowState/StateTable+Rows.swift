@@ -49,7 +49,7 @@ extension StateTable {
         var out = ByteWriter()
         for kind in RowKind.allCases {
             let every = [Bool](repeating: true, count: TableDigest.buckets)
-            _ = table(kind).encode(buckets: every, all: true, from: 0, bytes: .max, now: now, into: &out)
+            _ = table(kind).encode(buckets: every, selection: .all, from: 0, bytes: .max, now: now, into: &out)
         }
         return out.bytes
     }

@@ -151,7 +151,8 @@ extension TrackedRows {
     }
 
     func encode(
-        buckets: [Bool], all: Bool, from place: Int32, bytes limit: Int, now: UInt64, into out: inout ByteWriter
+        buckets: [Bool], selection: RowSelection, from place: Int32, bytes limit: Int, now: UInt64,
+        into out: inout ByteWriter
     ) -> Int32? {
         var place = place
         while true {
@@ -159,8 +160,8 @@ extension TrackedRows {
             let (found, next) = withRecords { [place] records in
                 var found: [Record] = []
                 let next = records.visit(from: place, looking: 8192) { record in
-                    guard all || record.life.isShared, buckets[TableDigest.bucket(record.digestKey)],
-                        all
+                    guard selection == .all || record.life.isShared, buckets[TableDigest.bucket(record.digestKey)],
+                        selection != .settled
                             ? records.expiry(record) > now
                             : records.end(record) > now &+ StateLimits.comparedNanoseconds
                     else { return }

@@ -39,6 +39,8 @@ struct SimCommand: AsyncParsableCommand {
     var fault: [String] = []
     @Flag(help: "Put in one bug after the other: each has to show in the life where it was found.") var mutants = false
     @Flag(help: "With --mutants: search for the first life that shows it.") var search = false
+    @Flag(help: "With --tracking: few clients and source ports, and no intruders, so that connections meet more often.")
+    var dense = false
 
     private var watched: (client: Int, port: UInt16)? {
         let parts = watch?.split(separator: ":") ?? []
@@ -55,6 +57,7 @@ struct SimCommand: AsyncParsableCommand {
             let bug = faults.first.flatMap(TrackingWorld.Bug.init)
             let world = TrackingWorld(
                 seed: seed, bug: bug, isTelling: tells, say: say)
+            world.isDense = dense
             world.watchedPort = watch.flatMap { UInt16($0) }
             return (world.live(), world.counts)
         }

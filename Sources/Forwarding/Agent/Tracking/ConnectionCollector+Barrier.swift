@@ -148,7 +148,7 @@ extension ConnectionCollector {
                     && (zoneOfPort[key.owner] != nil || zoneOfPort[record.server] != nil)
             }
             var entries: [DatapathConnection] = []
-            let ranked = records.filter { !contradictsRows($0) }.map {
+            let ranked = records.filter { !contradictsRows($0) && !isSuperseded($0) }.map {
                 (rank: rank(of: $0, isOutdated: isOutdated($0.value.host, zoneOfPort[$0.key.owner] != nil)), record: $0)
             }
             for var record in ranked.sorted(by: { ($0.rank, $0.record.stamp) > ($1.rank, $1.record.stamp) }).map(
@@ -193,6 +193,14 @@ extension ConnectionCollector {
         let claim = state.record(EntryKey(owner: record.value.server, record.value.delivered))?.value
         if let claim, claim.isClaim, claim.claimant == record.value.claimant { return 3 }
         return record.value.phase.isAnswered ? 2 : isOutdated ? 1 : 0
+    }
+
+    /// Whether the owner has given a record's translated tuple to a later connection.
+    private func isSuperseded(_ record: StoredRecord) -> Bool {
+        guard let holder = state.liveRecord(of: record.value.translated.reversed, receivedBy: record.key.owner) else {
+            return false
+        }
+        return holder.key.owner == record.key.owner && holder.stamp > record.stamp && !contradictsRows(holder)
     }
 
     /// Whether a record is the reservation of an earlier connection. Rows own the present one, and reach other hosts sooner.

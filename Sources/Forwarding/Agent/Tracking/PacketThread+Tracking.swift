@@ -68,6 +68,14 @@ extension PacketThread {
             collector.release(key.tuple, in: pass.zone, keepingConnection: !isNew, now: now)
             return !looksUpAgain(packet, pass, attempt, thread)
         }
+        // Such rows have a reservation, unless a flush has taken it, or the entry of a later connection.
+        if match == nil, simulator.verdict.translations.contains(where: { $0.keepsSource && !$0.isNew }) {
+            collector.noticeFlush(now: now)
+            if state.isRestoring(epoch.fabric.ports[Int(port.value)].tunnelKey) {
+                simulator.awaitRestore(of: port)
+                return !holdsForRestore(packet, of: port)
+            }
+        }
         if !key.isSYN, match == nil, restoresEntry(for: key, pass, at: port, collector) {
             return !looksUpAgain(packet, pass, attempt, thread)
         }

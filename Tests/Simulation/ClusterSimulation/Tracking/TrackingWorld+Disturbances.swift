@@ -36,7 +36,7 @@ extension TrackingWorld {
             let pool = DevicePath(tenant: machine.device.tenant, name: "p")
             let (place, weight) = (pick([0, 1, 3, 4]), pick(0...UInt16(2)))
             change { $0.pools[pool]?.members[place].weight = weight }
-        case .burst: if nextPort < 50_000 { burst() }
+        case .burst: if nextPort < 50_000, !isDense { burst() }
         case .capture: if !machine.isOutside { toggleCapture(at: machine) }
         case .quota: cluster.countedTenants.formSymmetricDifference([machine.device.tenant])
         case .replacement: replace(machine)

@@ -85,6 +85,8 @@ package final class TrackingWorld {
     private var toldState: [String] = []
     /// The source port of a connection whose state is printed whenever it changes.
     package var watchedPort: UInt16?
+    /// Whether few clients reuse few source ports. That finds defects between successive connections sooner.
+    package var isDense = false
     package internal(set) var counts: [String: Int] = [:]
 
     private static let steps = 2000
@@ -106,7 +108,7 @@ package final class TrackingWorld {
             case ..<130: openSome()
             case ..<880: if !connections.isEmpty { advance(pick(connections.indices)) }
             case ..<895: if !connections.isEmpty { sendError(about: pick(connections.indices)) }
-            case ..<975: intrude()
+            case ..<975: if isDense { openSome() } else { intrude() }
             default: disturb()
             }
         }
@@ -210,6 +212,11 @@ package final class TrackingWorld {
         if pick(0..<4) == 0, let old = finished.popLast(), old.isTCP, old.service == openPort {
             new = old
         } else if pick(0..<2) == 0, !connections.isEmpty, case let other = pick(connections), other.service == openPort
+        {
+            new = plan(from: other.client, port: openPort, like: other.tuple)
+        }
+        if isDense, pick(0..<4) > 0,
+            let other = (connections.suffix(4) + finished.suffix(4)).randomElement(using: &random)
         {
             new = plan(from: other.client, port: openPort, like: other.tuple)
         }
