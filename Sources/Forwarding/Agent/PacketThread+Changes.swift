@@ -75,9 +75,7 @@ extension PacketThread {
         decide(stateQueryQueue.takeDue(now: now), isOver: true, thread)
         removeFlowsMissingState(thread)
         releaseRestored([], thread)
-        if !undecided.isEmpty, isCaughtUp, let waited = undecided.removeValue(forKey: Self.catchUpTag) {
-            inherit(waited, thread)
-        }
+        reviewInherited(thread)
         releaseStrays(thread)
         advertise(thread)
         tickBridgeConnections(thread)
@@ -306,6 +304,29 @@ extension PacketThread {
             }
             thread.remove(id)
         }
+    }
+
+    /// Decides the inherited flows that wait for other hosts' tables, once these have arrived or a workload has ended.
+    private func reviewInherited(_ thread: any DatapathThread) {
+        let ending = state.latestEnding
+        let hasNewEnding = exchange(&reviewedEnding, with: ending) != ending
+        guard !undecided.isEmpty, isCaughtUp || hasNewEnding,
+            var waited = undecided.removeValue(forKey: Self.catchUpTag)
+        else { return }
+        if hasNewEnding {
+            // Only the missing row could tell which workload the replies to SNAT go to.
+            waited.removeAll { flow in
+                resimulate(flow.key)
+                let lacksTranslation = simulator.verdict.missed.contains {
+                    if case .translation = $0 { true } else { false }
+                }
+                guard lacksTranslation, simulator.verdict.outputs.isEmpty, let id = flow.id, flows.find(id) == nil
+                else { return false }
+                thread.remove(id)
+                return true
+            }
+        }
+        inherit(waited, thread)
     }
 
     /// Whether the journal lacks the connection of the inherited flow that was simulated last, and other hosts may have it. A new row

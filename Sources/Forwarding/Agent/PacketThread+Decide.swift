@@ -48,7 +48,7 @@ extension PacketThread {
         guard isMoving || consultTracker(packet, at: port, attempt, thread) else { return true }
         if !simulator.verdict.missed.isEmpty { refuseIfEnded(packet, at: port, thread) }
         let need = isMoving ? .handOver : consultOwner(packet, at: port, attempt)
-        let isDoubted = doubtNewTranslations(at: port)
+        let isDoubted = doubtNewTranslations(at: port) || doubtEndingRows(packet.key)
         // Learn nothing from such a packet yet: it may be part of a connection that another host knows.
         if need != .nothing || isDoubted || picksUp(packet.key) || mayRepeatConnection || answersUnknownSYN(packet.key)
             || lacksState && !simulator.verdict.outputs.isEmpty
@@ -86,11 +86,10 @@ extension PacketThread {
                 simulator.refuse(.notCaughtUp)
             }
         }
-        // A restore can derive the reservations of translations from their rows, but not those of other sessions.
-        if reservedLabel != nil, simulator.isPlainFragmentedRequest,
-            let zone = epoch.tracking.zones[epoch.fabric.tag(port)]
-        {
-            collector?.publish(packet.key.tuple, in: zone, now: now)
+        if simulator.isPlainFragmentedRequest, let zone = epoch.tracking.zones[epoch.fabric.tag(port)] {
+            collector?.redirectReservation(of: packet.key, in: zone, now: now)
+            // A restore can derive the reservations of translations from their rows, but not those of other sessions.
+            if reservedLabel != nil { collector?.publish(packet.key.tuple, in: zone, now: now) }
         }
         carryOut(packet, at: port, attempt, thread)
         return true

@@ -93,6 +93,8 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
     var undecided: [Tag: [InheritedFlow]] = [:]
     /// When this run took over the flows of the last one.
     var inheritedAt: UInt64 = 0
+    /// The ``StateTable/latestEnding`` that inherited flows were checked against.
+    var reviewedEnding: UInt64 = 0
     /// Packets that wait for state of another host.
     var stateQueryQueue = StateQueryQueue()
     /// Packets for ports that may be moving to this host.

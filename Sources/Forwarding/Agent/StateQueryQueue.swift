@@ -167,6 +167,22 @@ extension PacketThread {
         key.ipProtocol == IPProtocol.tcp && key.tcpFlags & 0x12 == 0x12 && simulator.verdict.beginsConnection
     }
 
+    /// Has the node ask for newer rows if the last simulated packet is a SYN-ACK, and its rows have seen a FIN or a reset.
+    /// Returns whether it should.
+    func doubtEndingRows(_ key: FlowKey) -> Bool {
+        guard key.ipProtocol == IPProtocol.tcp, key.tcpFlags & 0x12 == 0x12 else { return false }
+        func isEnding(_ life: ConnectionLife?) -> Bool { life?.phase == .closing || life?.phase == .closed }
+        let doubted =
+            simulator.verdict.translations.filter { isEnding(state.life(of: $0)) }.map {
+                MissedState.translation($0.reply, zone: $0.zone)
+            }
+            + simulator.verdict.connections.filter { isEnding(state.life(of: $0)) }.map {
+                .connection($0.tuple, zone: $0.zone)
+            }
+        for missed in doubted { simulator.noteMissing(missed) }
+        return !doubted.isEmpty
+    }
+
     /// Whether the last simulated packet lacks state that another host may have. It is dropped, or may be an answer that would go on
     /// untranslated.
     var lacksState: Bool {

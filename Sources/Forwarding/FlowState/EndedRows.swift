@@ -27,7 +27,7 @@ final class EndedRows: Sendable {
     /// Whether a row belongs to a live record, which tells workloads with one address apart.
     let hasRecord = Hook<@Sendable (EndingSet.Row) -> Bool>()
     /// The time of the latest ending. Rows that began later need no lookup.
-    private let latest = Atomic<UInt64>(0)
+    fileprivate let latest = Atomic<UInt64>(0)
 
     func set(_ stamps: RowStamps) { state.withLock { $0.stamps = stamps } }
 
@@ -171,6 +171,9 @@ extension StateTable {
     package func hasEnded(_ row: PathRow, used: UInt64, now: UInt64) -> Bool {
         ended.refuses(row.tuple.source, row.server, in: row.zone, stamp: .none, age: now - min(now, used), now: now)
     }
+
+    /// Changes whenever a workload's state ends.
+    package var latestEnding: UInt64 { ended.latest.load(ordering: .relaxed) }
 
     /// Whether a connection was ended by command in the last days.
     package func wasEnded(_ missed: MissedState) -> Bool {

@@ -21,6 +21,18 @@ extension ConnectionCollector {
         return tracker.add(reservation, now: now)
     }
 
+    /// Has a reservation and its record follow a request that takes another next hop, and so perhaps reaches another server.
+    func redirectReservation(of request: FlowKey, in zone: UInt16, now: UInt64) {
+        guard var entry = tracker.find(request.tuple, in: zone, now: now), entry.label.isReservation,
+            entry.label.isClient, entry.tuple == request.tuple, entry.label.nextHopMAC != request.etherDestination
+        else { return }
+        (entry.label.clientMAC, entry.label.nextHopMAC) = (request.etherSource, request.etherDestination)
+        // An update keeps the label.
+        tracker.remove(entry)
+        tracker.add(entry, now: now)
+        withBatch(now) { publish(entry, &$0) }
+    }
+
     /// Gives a packet that no entry has accepted the entry of its connection. Returns whether a zone has that connection now.
     ///
     /// - Parameter mayHaveEntry: whether to look for an entry even without a record. The kernel rejects segments outside the TCP
@@ -46,6 +58,8 @@ extension ConnectionCollector {
             return false
         }
         noticeFlush(now: now)
+        // Only the barrier learns whether the record is still current. The second lookup waits for it.
+        if view.withLock({ $0.keys[zone] }).map(state.isRestoring) == true { return true }
         wanted.used = now
         if wanted.phase.isHalfOpen, key.tcpFlags & TCPFlags.syn == 0 { wanted.phase = .open }
         return tracker.add(wanted, now: now)

@@ -23,6 +23,14 @@ extension ConnectionCollector {
         state.lifetimes(in: owner.tenant).nanoseconds(in: entry.phase, isDNS: entry.label.isDNS)
     }
 
+    private func lifetimeSeconds(of record: EntryRecord) -> UInt32 {
+        let lifetime = state.lifetimes(in: record.charged.tenant).nanoseconds(
+            in: record.phase, isDNS: record.label.isDNS)
+        let seconds = UInt32(lifetime / 1_000_000_000)
+        // Hosts may keep rows a quarter longer. Without the record, the server's zone would take their requests for collisions.
+        return record.label.isReservation ? seconds + seconds / 4 : seconds
+    }
+
     /// A reservation with the phase and last use of its rows. The reservation itself sees only requests.
     func followingRows(_ entry: DatapathConnection, at port: PortIndex, _ batch: inout Batch) -> DatapathConnection {
         entry.following(lifeOfRows(entry, at: port, &batch))
@@ -92,9 +100,7 @@ extension ConnectionCollector {
         {
             record.traits.insert(.singleExchange)
         }
-        record.lifetimeSeconds = UInt32(lifetime(of: entry, for: record.charged) / 1_000_000_000)
-        // Hosts may keep rows a quarter longer. Without the record, the server's zone would take their requests for collisions.
-        if entry.label.isReservation { record.lifetimeSeconds += record.lifetimeSeconds / 4 }
+        record.lifetimeSeconds = lifetimeSeconds(of: record)
         // A restore prefers the newer of two records with one server's tuple. The rival's connection may have ended unseen.
         let rival = state.liveRecord(of: record.delivered.reversed, sentBy: record.server).flatMap {
             $0.key != key && $0.used < entry.used && entry.phase.isAnswered ? $0.stamp : nil
@@ -231,6 +237,7 @@ extension ConnectionCollector {
         guard batch.view.scope.hasRecords else { return true }
         var reserved = record
         (reserved.label.peer, reserved.claimant) = (TrackingLabel.reservationPeer, TrackingLabel.reservationPeer)
+        reserved.lifetimeSeconds = lifetimeSeconds(of: reserved)
         batch.news.formUnion(state.publish(key, reserved, used: batch.now, newEntries: &batch.entries))
         return true
     }

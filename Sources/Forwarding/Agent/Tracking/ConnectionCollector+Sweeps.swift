@@ -96,13 +96,13 @@ extension ConnectionCollector {
         let isReservation = entry.label.isClient && entry.label.isReservation
         let life = isReservation ? lifeOfRows(entry, at: port, &batch) : nil
         var current = isReservation ? entry.following(life) : entry
-        // A server's entry doesn't see fragments, but must keep the tuple for as long as they pass.
+        // A server's entry must keep the tuple for as long as its owner does. It sees neither fragments nor the owner's restores.
         if !entry.label.isClient, entry.tuple.ipProtocol == IPProtocol.udp,
-            let record = state.liveRecord(of: entry.tuple.reversed, sentBy: batch.view.fabric.trackingID(of: port)),
-            record.value.label.isReservation
+            let record = state.liveRecord(of: entry.tuple.reversed, sentBy: batch.view.fabric.trackingID(of: port))
         {
-            current.used = max(
-                entry.used, min(batch.now, record.used + UInt64(record.value.lifetimeSeconds) * 125_000_000))
+            let lag = record.value.label.isReservation ? UInt64(record.value.lifetimeSeconds) * 125_000_000 : 0
+            current.used = max(entry.used, min(batch.now, record.used + lag))
+            if record.value.label.isReservation, record.value.phase == .answered { current.phase = .answered }
         }
         // A reservation lasts as long as its rows, also after the second FIN, when segments may still be repeated.
         let lifetime = life == nil ? lifetime(of: current, for: batch.view.owner(of: entry, at: port)) : .max / 2

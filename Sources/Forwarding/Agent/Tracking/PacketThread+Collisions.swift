@@ -86,7 +86,10 @@ extension PacketThread {
         if let reservation { request.etherSource = reservation.label.clientMAC }
         // A verdict that waits for the client's MAC lists no rows.
         let life = simulator.verdict.translations.first.flatMap { state.life(of: $0) }
-        guard life != nil || reservation != nil, packet.key.isSYN || life?.isAnswered != true else { return false }
+        // Other hosts keep the rows of a session for longer than its record and its server's entry last.
+        let hasRecord = state.liveRecord(of: request.tuple, sentBy: epoch.fabric.trackingID(of: client)) != nil
+        let isEstablished = life?.isAnswered == true && (hasRecord || zone == nil)
+        guard life != nil || reservation != nil, packet.key.isSYN || !isEstablished else { return false }
         var original = packet.owned()
         original.bytes.withUnsafeMutableBytes { bytes in
             let rewriter = FrameRewriter(

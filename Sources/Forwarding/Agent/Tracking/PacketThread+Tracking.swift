@@ -68,6 +68,9 @@ extension PacketThread {
             collector.release(key.tuple, in: pass.zone, keepingConnection: !isNew, now: now)
             return !looksUpAgain(packet, pass, attempt, thread)
         }
+        if let label = match?.label, label.isClient, pass.kind == .sent, label.nextHopMAC != key.etherDestination {
+            collector.redirectReservation(of: key, in: pass.zone, now: now)
+        }
         // Such rows have a reservation, unless a flush has taken it, or the entry of a later connection.
         if match == nil, simulator.verdict.translations.contains(where: { $0.keepsSource && !$0.isNew }) {
             collector.noticeFlush(now: now)
@@ -185,8 +188,11 @@ extension PacketThread {
             SimulatedPacket(key: key, layout: packet.layout, bytes: bytes.bytes, length: packet.length))
         guard ofError != nil || key.ipProtocol == IPProtocol.tcp || key.ipProtocol == IPProtocol.udp else { return nil }
         // A lookup can't carry fragments, nor a reply whose server's entry has met an obstacle.
-        let handsOver =
-            ofError == nil && (key.trackingPass == nil || key.trackingMatch.map { !$0.label.isReservation } == true)
+        // A server's reservation without rows may have outlived its session, whose successor has an entry.
+        let isEntrysReply = key.trackingMatch.map {
+            !$0.label.isReservation || $0.isReply && key.ipProtocol == IPProtocol.udp && lacksState
+        }
+        let handsOver = ofError == nil && (key.trackingPass == nil || isEntrysReply == true)
         return EntryQuery(
             ofError ?? key.tuple, sentBy: epoch.fabric.trackingID(of: port), handsOver: handsOver, hints: [])
     }
@@ -194,7 +200,7 @@ extension PacketThread {
     /// What a packet that rows have decided must wait for.
     enum OwnerNeed {
         case nothing
-        /// An ICMP error: the record may be that of an earlier connection with the same tuple.
+        /// The record, or the other hosts' word that there is none, may be about an earlier connection with the same tuple.
         case freshRecord
         /// An ICMP error: the sender's entry has no record here, so only earlier connections could translate the error.
         case record
@@ -235,19 +241,28 @@ extension PacketThread {
         let isAnswered = collector?.answer(query, now: now).isEmpty == false
         simulate(packet, at: port)
         if isAnswered, !isError { return .nothing }
-        let need =
-            isOwned
-            ? .handOver
-            : isError ? need(ofError: packet, about: query, at: port, isFresh: attempt.hasQueried) : .nothing
+        var need = OwnerNeed.nothing
+        if isOwned {
+            need = .handOver
+        } else if isError {
+            need = self.need(ofError: packet, about: query, at: port, isFresh: attempt.hasQueried)
+        } else if query.handsOver, !simulator.verdict.missed.isEmpty, !attempt.hasQueried,
+            label(of: query.tuple, at: port) != nil
+        {
+            need = .freshRecord
+        }
         if need != .nothing || isSuspect && !isAnswered { simulator.noteMissing(.entry(query)) }
         return need
+    }
+
+    private func label(of tuple: ConnectionTuple, at port: PortIndex) -> TrackingLabel? {
+        epoch.tracking.zones[epoch.fabric.tag(port)].flatMap { collector?.tracker.find(tuple, in: $0, now: now) }?.label
     }
 
     private func need(
         ofError packet: borrowing UpcallPacket, about query: EntryQuery, at port: PortIndex, isFresh: Bool
     ) -> OwnerNeed {
-        let zone = epoch.tracking.zones[epoch.fabric.tag(port)]
-        let label = zone.flatMap { collector?.tracker.find(query.tuple, in: $0, now: now) }?.label
+        let label = label(of: query.tuple, at: port)
         if label?.isClient == true { return .nothing }
         guard let label, !label.isReservation else {
             return simulator.verdict.hasBorrowedRows && !isFresh ? .freshRecord : .nothing

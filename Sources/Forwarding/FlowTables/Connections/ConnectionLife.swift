@@ -258,7 +258,7 @@ extension ConnectionLife {
         case (false, false): other.used >= used
         // Ages are rounded, so a connection's last packet may seem later than the SYN that followed it.
         case (false, true): otherStamp > stamp || other.used > used + margin && !other.isFinished
-        case (true, false): otherStamp > stamp && other.used >= used
+        case (true, false): otherStamp > stamp && (other.used >= used || isFinished)
         case (true, true): otherStamp == stamp ? nil : otherStamp > stamp
         }
     }

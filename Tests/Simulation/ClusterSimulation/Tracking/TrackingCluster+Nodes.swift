@@ -209,7 +209,9 @@ extension TrackingCluster {
         let versions = hosts.compactMap(\.node?.table).flatMap { table in
             table.records { key, record in key.tuple == tuple && record.charged.tenant == .tenant(tenant) }
         }
-        let newest = Dictionary(grouping: versions, by: \.key).values.compactMap { $0.max { $0.stamp < $1.stamp } }
+        // A record that has expired at its owner is that of an earlier connection.
+        let current = versions.filter { $0.used + UInt64($0.value.lifetimeSeconds) * FlowWorld.second > now }
+        let newest = Dictionary(grouping: current, by: \.key).values.compactMap { $0.max { $0.stamp < $1.stamp } }
         if isEntry,
             !newest.contains(where: {
                 $0.value.isOwnedByEntry && $0.value.delivered == seen && $0.value.label.peer == server
@@ -217,19 +219,34 @@ extension TrackingCluster {
         {
             return false
         }
-        return hosts.filter { host in !lost.contains { $0 === host } }.compactMap(\.node?.table).contains { table in
-            let records = table.records { key, record in
-                key.tuple == tuple && record.delivered == seen && record.isOwnedByEntry && record.label.peer == server
+        let tables = hosts.filter { host in !lost.contains { $0 === host } }.compactMap(\.node?.table)
+        if isEntry {
+            return tables.contains { table in
+                !table.records { key, record in
+                    key.tuple == tuple && record.delivered == seen && record.isOwnedByEntry
+                        && record.label.peer == server
+                }.isEmpty
             }
-            let rows = table.translations(limit: 1) {
-                devices.contains($0.zone) && $0.reply == seen.reversed && !$0.life.isFinished && $0.stamp != .none
-                    && !(isEstablished && [.opening, .unanswered].contains($0.life.phase))
-            }
-            let plain = table.connections(limit: 1) {
-                devices.contains($0.zone) && $0.tuple == seen && seen == tuple && $0.stamp != .none
-                    && !(isEstablished && [.opening, .unanswered].contains($0.life.phase))
-            }
-            return isEntry ? !records.isEmpty : !rows.isEmpty || !plain.isEmpty
         }
+        func describes(_ life: ConnectionLife) -> Bool {
+            !(isEstablished && [.opening, .unanswered].contains(life.phase))
+        }
+        // Two routers may translate it, and some hosts may still have a predecessor's rows.
+        let rows = tables.flatMap {
+            $0.translations(limit: .max) {
+                devices.contains($0.zone) && $0.stamp != .none && ($0.reply == seen.reversed || $0.original == tuple)
+            }
+        }
+        let last = rows.filter { $0.reply == seen.reversed }
+        let stamp = last.map(\.stamp).max()
+        let isTranslated =
+            last.contains { $0.stamp == stamp && !$0.life.isFinished && describes($0.life) }
+            && rows.contains { $0.original == tuple }
+        let plain = tables.flatMap {
+            $0.connections(limit: .max) {
+                devices.contains($0.zone) && $0.tuple == seen && seen == tuple && $0.stamp != .none
+            }
+        }
+        return isTranslated || plain.contains { describes($0.life) }
     }
 }

@@ -81,6 +81,8 @@ package final class TrackingWorld {
     var abandoned: Set<ConnectionTuple> = []
     /// The tuples at their servers of connections whose FIN or reset only a crashed or flushed host has seen.
     var unended: Set<ConnectionTuple> = []
+    /// When the clients that gave up without a reply had sent their SYN.
+    var unansweredSYNs: [ConnectionTuple: UInt64] = [:]
     var capturedPort: PortPath?
     private var toldState: [String] = []
     /// The source port of a connection whose state is printed whenever it changes.
@@ -265,6 +267,10 @@ package final class TrackingWorld {
         }
         (new.script, new.seen, new.phase) = (script.reversed(), seen, new.isTCP ? .synSent : .unanswered)
         (new.opened, new.lastPacket) = (cluster.now, cluster.now)
+        // Linux takes this SYN for a retransmission, which doesn't renew its entry.
+        if let first = unansweredSYNs.removeValue(forKey: new.tuple), cluster.now < first + 120 * FlowWorld.second {
+            new.lastPacket = first
+        }
         counts["connections", default: 0] += 1
         connections.append(new)
     }
@@ -341,6 +347,7 @@ package final class TrackingWorld {
             return cluster.now + 8 * FlowWorld.second > one.lastPacket + seconds * FlowWorld.second
         }
         connections.removeAll { one in expired.contains { $0.tuple == one.tuple } }
+        for one in expired where one.phase == .synSent { unansweredSYNs[one.tuple] = one.lastPacket }
         finished += expired.filter { !$0.isTCP }
     }
 }
