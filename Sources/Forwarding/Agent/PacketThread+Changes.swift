@@ -220,7 +220,9 @@ extension PacketThread {
             // gone, its ports may belong to a new connection whose state is still on its way here. In all these cases remove the flow; the
             // next packet decides.
             let isForgotten = stateful[id]?.translations.isEmpty == false && lacksState
-            if simulator.verdict.beginsConnection || teachesStation || missesState || isForgotten {
+            if simulator.verdict.beginsConnection || teachesStation || missesState || isForgotten
+                || isOpening(record.sample)
+            {
                 remove(id, thread)
                 continue
             }
@@ -268,6 +270,11 @@ extension PacketThread {
                     !simulator.verdict.isCacheable || decision(for: old.key).flow.id != id
                 {
                     resimulate(old.key, isWide: true)
+                }
+                // The node must see each SYN of a connection that rows own.
+                if isOpening(old.key) {
+                    thread.remove(id)
+                    continue
                 }
                 if awaitsOtherTables(old) {
                     undecided[Self.catchUpTag, default: []].append(old)
