@@ -67,6 +67,9 @@ package struct VirtualAnswer: Codable, Sendable {
     package var vip: String?
     package var origin: String?
 
+    /// For a VIP with `announce`, the hosts that announce its address now.
+    package var announcedBy: [String]?
+
     package init(router: String, address: String, protocol: String, ports: [String], pool: String, members: [Member]) {
         self.router = router
         self.address = address

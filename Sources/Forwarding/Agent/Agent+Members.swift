@@ -20,6 +20,22 @@ extension Agent {
         return host(of: member, behind: router).flatMap { hosts.contains($0) ? $0 : nil }
     }
 
+    /// A member's port, if it is known to be down.
+    package func downPort(of member: PoolMember, behind router: DevicePath) -> PortPath? {
+        let fabric = fabric
+        return fabric.port(ofMember: member.address, behind: router, state).flatMap {
+            fabric.isDown($0, state) ? fabric.path($0) : nil
+        }
+    }
+
+    /// The workloads' ports that are known to be down.
+    package var downPorts: [Port] {
+        let fabric = fabric
+        return fabric.topology.ports.values.filter { port in
+            port.isOfWorkload && fabric.port(port.path).map { fabric.isDown($0, state) } == true
+        }
+    }
+
     /// The result of a member's health checks; `nil` if there is none.
     package func health(of member: PoolMember, in pool: Pool, behind router: DevicePath) -> MemberHealth? {
         pool.monitor == nil ? nil : state.health(of: member.identity, pool: .balance(pool.path, router: router))

@@ -19,7 +19,7 @@ extension Topology {
     /// A router's virtual addresses whose pools have no member of their family that takes new connections.
     ///
     /// - Parameter works: asked about members that are configured to take them.
-    package func unserved(of router: Router, works: (Pool, PoolMember) -> Bool) -> [VirtualAddress] {
+    func unserved(of router: Router, works: (Pool, PoolMember) -> Bool) -> [VirtualAddress] {
         router.translation.virtual.filter { virtual in
             guard let pool = pools[DevicePath(tenant: router.path.tenant, name: virtual.pool)] else { return true }
             return !pool.members.contains { member in

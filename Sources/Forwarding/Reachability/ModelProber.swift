@@ -83,7 +83,7 @@ final class ModelProber {
     var notes: Set<Gap> = []
     private let budget: Budget
     private let partition: Partition
-    private var vips: [Tag: [Frontend: DevicePath]] = [:]
+    private var vips: [Tag: [VIPEndpoint: DevicePath]] = [:]
     private var reasons: [[RuleReference]: [RuleName]] = [:]
     private let state = ProbeState()
     private var simulator: Simulator
@@ -102,15 +102,15 @@ final class ModelProber {
         addTerminals(region, partition)
         for vip in region.vips {
             let entries = vip.isPublished ? Transit.families.compactMap { entry(of: vip.path, $0) } : []
-            for frontend in vip.frontends + entries { vips[.router(vip.routerPath), default: [:]][frontend] = vip.path }
+            for frontend in vip.endpoints + entries { vips[.router(vip.routerPath), default: [:]][frontend] = vip.path }
         }
     }
 
     /// Where the model's host sends the connections of a published VIP.
-    func entry(of path: DevicePath, _ family: AddressFamily) -> Frontend? {
+    func entry(of path: DevicePath, _ family: AddressFamily) -> VIPEndpoint? {
         guard let vip = fabric.topology.vips[path] else { return nil }
         let address = fabric.topology.routers[vip.routerPath]?.translation.vipEntries.first { $0.family == family }
-        return address.map { Frontend(address: $0, service: vip.entryService) }
+        return address.map { VIPEndpoint(address: $0, service: vip.entryService) }
     }
 
     /// Built-in rules are the same in all security groups, so they explain nothing. Nor do the jumps that a program generated.
@@ -271,7 +271,9 @@ final class ModelProber {
     private var usedVIP: DevicePath? {
         for use in state.translations where !vips.isEmpty {
             let service = Service.number(use.original.ipProtocol, port: use.original.destinationPort)
-            if let vip = vips[use.zone]?[Frontend(address: use.original.destination, service: service)] { return vip }
+            if let vip = vips[use.zone]?[VIPEndpoint(address: use.original.destination, service: service)] {
+                return vip
+            }
         }
         return nil
     }

@@ -91,7 +91,7 @@ extension Search {
     {
         let view = viewer.map { TenantView($0, self) }
         let frontends = Set(
-            partition.vips.filter { viewer ?? $0.path.tenant == $0.path.tenant }.flatMap(\.frontends).map(\.address))
+            partition.vips.filter { viewer ?? $0.path.tenant == $0.path.tenant }.flatMap(\.endpoints).map(\.address))
         var rows: [Row: Set<ConnectionTuple>] = [:]
         for (way, passages) in ways {
             var to = end(way.to, way.destination, isDeclared: way.isToDeclared, view)

@@ -49,7 +49,7 @@ struct Partition {
             families.formUnion(region.networks.map(\.family))
             vips += region.vips.filter { version == 0 || versions[0].whole.vips[$0.path] != $0 }
         }
-        for frontend in vips.flatMap(\.frontends) {
+        for frontend in vips.flatMap(\.endpoints) {
             frontends[frontend.address, default: Services()].formUnion(frontend.services)
         }
         for party in parties {

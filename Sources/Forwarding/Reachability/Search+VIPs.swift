@@ -3,7 +3,7 @@ import Topology
 import Wire
 
 /// One address and port of a VIP object.
-struct Frontend: Hashable {
+struct VIPEndpoint: Hashable {
     var address: IPAddress
     var service: Int
 
@@ -14,7 +14,9 @@ extension VIP {
     var service: Int { Service.number(transport.number, port: port) }
     var entryService: Int { Service.number(transport.number, port: entryPort) }
     /// Without the hosts' own addresses.
-    var frontends: [Frontend] { addresses.filter { !$0.isUnspecified }.map { Frontend(address: $0, service: service) } }
+    var endpoints: [VIPEndpoint] {
+        addresses.filter { !$0.isUnspecified }.map { VIPEndpoint(address: $0, service: service) }
+    }
 }
 
 extension Region {
@@ -34,7 +36,7 @@ extension Region {
 
     /// The part of ``statedAddresses`` that VIP objects add. Addresses with the same ports share a class.
     var vipAddresses: [Addresses] {
-        let (frontends, inside) = (vips.flatMap(\.frontends), Addresses(networks: networks))
+        let (frontends, inside) = (vips.flatMap(\.endpoints), Addresses(networks: networks))
         var lists: [[IPAddress]] = Dictionary(grouping: frontends, by: \.service).values.map { $0.map(\.address) }
         lists += frontends.filter { inside.contains($0.address.number) }.map { [$0.address] }
         lists += routers.flatMap { trackedServers(of: $0).values }
@@ -71,7 +73,7 @@ extension Search {
         let senders = clients.map { Sender(terminal: $0, sources: sources(of: $0, in: question.from)) }
         let focusedSenders = senders.filter { isFocused($0.terminal.id) }
         let named = partition.namedVIPs[question.to]
-        var seen: Set<Frontend> = []
+        var seen: Set<VIPEndpoint> = []
         var localPools: Set<DevicePath> = []
         budget.take(partition.vips.count / 8)
         let ordered =
@@ -91,7 +93,7 @@ extension Search {
                 guard wanted.map(leads) ?? true else { continue }
                 localPools.formUnion(vip.poolPaths.filter { region.whole.pools[$0]?.locality == .require })
                 let tried = isChanged || leads(to: focused) ? senders : focusedSenders
-                let frontend = Frontend(address: address, service: vip.service)
+                let frontend = VIPEndpoint(address: address, service: vip.service)
                 func counts(_ arrival: ProbeResult.Arrival) -> Bool {
                     named.map { arrival.vip.map($0.contains) == true }
                         ?? (isNamed || ends(arrival, address, in: question.to))
@@ -139,7 +141,7 @@ extension Search {
     }
 
     private func probe(
-        _ frontend: Frontend, from sender: Sender, _ counts: (ProbeResult.Arrival) -> Bool,
+        _ frontend: VIPEndpoint, from sender: Sender, _ counts: (ProbeResult.Arrival) -> Bool,
         _ add: (Way, OpenServices) -> Void
     ) {
         let (client, target) = (sender.terminal, frontend.address)
@@ -165,7 +167,7 @@ extension Search {
 
     /// The fate of one client's packet to a Service that it doesn't reach.
     func explain(_ vips: Set<DevicePath>, from client: Terminal) -> String? {
-        for frontend in region.vips.filter({ vips.contains($0.path) }).flatMap(\.frontends) {
+        for frontend in region.vips.filter({ vips.contains($0.path) }).flatMap(\.endpoints) {
             guard let source = client.declared.first(where: { $0.family == frontend.address.family }) else { continue }
             let probe = FirstPacket(source: source, destination: frontend.address, service: frontend.service)
             return "\(probe.tuple) from \(client.port.displayName)" + describe(prober.send(probe, from: client).stop)

@@ -172,7 +172,7 @@ struct Search {
                     else { continue }
                     let asked =
                         published.map { ($0[target] ?? Services()).intersection(Services(services)) }
-                        ?? partition.frontends[target].map(Services(services).subtracting) ?? Services(services)
+                        ?? partition.endpoints[target].map(Services(services).subtracting) ?? Services(services)
                     walk(FirstPacket(source: address, destination: target, service: 0), asked, from: client) {
                         arrival, passage in
                         guard isFocused(client.id) || isFocused(arrival.at), ends(arrival, target, in: to) else {

@@ -38,6 +38,7 @@ extension Topology {
         }
         found += routers.values.filter { tenants.contains($0.path.tenant) }.compactMap(floatingIPOnOneUplink)
         found += tenants.flatMap(transitRules)
+        found += frontendConflicts(of: tenants).map { "\($0.description(for: tenants)); \(FrontendConflict.remedy)" }
         for pool in tenants.flatMap({ pools.values(of: $0) }) {
             for name in pool.members.compactMap(\.workload)
             where PortPath("\(pool.path.tenant)/\(name)").flatMap({ ports[$0] })?.isOfWorkload != true {

@@ -26,7 +26,10 @@ struct DescribeCommand: ReportingCommand {
         let query = stale ? [("stale", "true")] : []
         let status = kind.naming == .ofDevice ? try await portStatus() : nil
         let name = isNode ? name : try await Objects.resolve(status?.port ?? name, of: kind, client, stale: stale)
-        let object = isNode ? try await node() : try await Objects.one(client, kind, name, query)
+        var object = isNode ? try await node() : try await Objects.one(client, kind, name, query)
+        if kind == VIP.kind, let path = DevicePath(name), let hosts = try await announcers(of: path) {
+            object["announcedBy"] = hosts
+        }
         if kind == SecurityGroup.kind, output.isTable, let path = DevicePath(name) {
             return await SecurityGroupPrinter(client: client, output: output).show(object, at: path)
         }
@@ -54,6 +57,16 @@ struct DescribeCommand: ReportingCommand {
         do { return try await client.value("GET", "/v1/port-status", query: [("port", name)]) as PortAnswer } catch let
             refusal as APIRefusal where refusal.status == 404 && PortPath(name) != nil
         { return nil }
+    }
+
+    /// The hosts by address; `nil` for a VIP without `announce`.
+    private func announcers(of vip: DevicePath) async throws -> Value? {
+        let table: TableAnswer<VirtualAnswer> = try await client.value(
+            "GET", "/v1/vips", query: [("tenant", vip.tenant)])
+        let members = table.items.filter { $0.vip == "\(vip)" }.compactMap { row in
+            row.announcedBy.map { Value.Member(row.address, .array($0.map { .string($0) })) }
+        }
+        return members.isEmpty ? nil : Value(.object(members))
     }
 
     private func node() async throws -> Value {

@@ -90,6 +90,8 @@ package protocol ReportSource: Sendable {
 
     /// The host's routing daemons, by ``UplinkAnswer/port``.
     func daemons() async -> [String: DaemonStatus]
+    /// The hosts that announce a VIP's address, in order.
+    func announcers(of address: IPAddress, byBGP: Bool) -> [String]
     /// The host's part in a packet that a router sends it, in words.
     func followOutside(_ key: FlowKey, from router: DevicePath) -> (text: String, isDropped: Bool)
     func followInbound(_ request: ConnectionTuple) -> InboundStep

@@ -92,56 +92,39 @@ struct TableEndpoints {
     }
 
     private static func published(in topology: Topology, _ isMeant: (DevicePath) -> Bool) -> [PublishedAnswer] {
-        func row(_ ports: PublishedPort, on hosts: [String], of owner: String, _ workload: PortPath?) -> PublishedAnswer
-        {
+        let all =
+            routers(topology, isMeant).flatMap(topology.frontends)
+            + topology.containerFrontends.filter { isMeant($0.device) }
+        return all.compactMap { frontend in
+            guard let hosts = frontend.hosts else { return nil }
+            var address = frontend.address
+            // One row stands for the hosts' addresses in both families.
+            if frontend.isAtAllAddresses,
+                frontend.vip.flatMap({ topology.vips[$0] })?.addresses.count(where: \.isUnspecified) == 2,
+                address.take()?.family == .ipv6
+            {
+                return nil
+            }
+            let owner = if case .container(let port) = frontend.source { "\(port)" } else { "\(frontend.device)" }
             var row = PublishedAnswer(
-                hosts: hosts, address: ports.address?.description, protocol: ports.transport.rawValue,
-                ports: "\(ports.ports)", targets: "\(ports.targets)", owner: owner)
-            row.workload = workload?.description
+                hosts: hosts.sorted(), address: address?.description,
+                protocol: IPProtocol.name(of: frontend.ipProtocol),
+                ports: "\(frontend.ports[0])", targets: "\(frontend.targets[0])", owner: owner)
+            row.workload = frontend.workload?.description
+            row.pool = frontend.pools.last?.description
+            row.vip = frontend.vip?.description
+            row.origin = frontend.origin
             return row
         }
-        var rows: [PublishedAnswer] = []
-        for router in routers(topology, isMeant) {
-            for item in router.publications {
-                rows.append(
-                    row(
-                        item.published, on: item.hosts.sorted(), of: "\(router.path)", item.machine(behind: router.path)
-                    ))
-                rows[rows.count - 1].pool = item.pool.map { "\(router.path.tenant)/\($0)" }
-            }
-            for vip in topology.vips.of(router.path) where vip.isPublished {
-                let isEverywhere = vip.addresses.count(where: \.isUnspecified) == Transit.families.count
-                let addresses: [String?] = vip.addresses.filter { !isEverywhere || !$0.isUnspecified }.map(
-                    \.description)
-                for address in (isEverywhere ? [nil] : []) + addresses {
-                    var row = PublishedAnswer(
-                        hosts: vip.hosts.sorted(), address: address, protocol: vip.transport.rawValue,
-                        ports: "\(vip.port)", targets: "\(vip.port)", owner: "\(router.path)")
-                    (row.pool, row.vip, row.origin) = ("\(vip.externalPoolPath)", "\(vip.path)", vip.ownership.origin)
-                    rows.append(row)
-                }
-            }
-        }
-        for port in topology.ports.values.filter({ !$0.published.isEmpty && isMeant($0.path.device) }).sorted(by: {
-            $0.path < $1.path
-        }) {
-            guard let host = port.host else { continue }
-            rows += port.published.joinedToRanges.map { row($0, on: [host], of: "\(port.path)", port.path) }
-        }
-        return rows
     }
 
     private static func virtualAddresses(of router: Router, _ node: any ReportSource) -> [VirtualAnswer] {
-        let virtual = router.translation.virtual.map { ("\($0.address)", $0.ipProtocol, $0.ports.sorted(), $0.pool) }
-        let published = router.publications.compactMap { one in
-            one.pool.map { (one.address?.description ?? "hosts", one.transport.number, [one.ports], $0) }
-        }
         let topology = node.agent.withCurrentMembers(node.replica.state.topology)
         var answers: [DevicePath: [MemberAnswer]] = [:]
-        func row(_ address: String, _ ipProtocol: UInt8, _ ports: [PortRange], _ pool: String, _ family: AddressFamily?)
-            -> VirtualAnswer
-        {
-            let path = DevicePath(tenant: router.path.tenant, name: pool)
+        return topology.frontends(of: router).compactMap { frontend in
+            guard let path = frontend.pool else { return nil }
+            let vip = frontend.vip.flatMap { topology.vips[$0] }
+            let family = vip == nil ? nil : frontend.address?.family
             let known = answers[path] ?? node.members(of: "\(path)")
             answers[path] = known
             let members = zip(topology.pools[path]?.members ?? [], known).filter {
@@ -154,21 +137,18 @@ struct TableEndpoints {
                         connections: $0.connections)
                 }
             }
-            return VirtualAnswer(
-                router: "\(router.path)", address: address, protocol: IPProtocol.name(of: ipProtocol),
-                ports: ports.map(\.description), pool: "\(path)", members: members)
-        }
-        var rows = (virtual + published).map { row($0, $1, $2, $3, nil) }
-        for vip in topology.vips.of(router.path) {
-            for address in vip.addresses {
-                var own = row(
-                    address.isUnspecified ? "hosts" : "\(address)", vip.transport.number,
-                    [PortRange(vip.port, vip.port)], vip.pool, address.family)
-                (own.vip, own.origin) = ("\(vip.path)", vip.ownership.origin)
-                rows.append(own)
+            let address = vip != nil && frontend.isAtAllAddresses ? nil : frontend.address
+            var row = VirtualAnswer(
+                router: "\(router.path)", address: address?.description ?? "hosts",
+                protocol: IPProtocol.name(of: frontend.ipProtocol),
+                ports: frontend.ports.map(\.description), pool: "\(path)", members: members)
+            row.vip = frontend.vip?.description
+            row.origin = frontend.origin
+            if vip?.isAnnounced == true {
+                row.announcedBy = address.map { node.announcers(of: $0, byBGP: router.hostBGP != nil) }
             }
+            return row
         }
-        return rows
     }
 }
 

@@ -46,6 +46,7 @@ type Workload = {
     groups: string[];
 };
 type Virtual = {
+    announcedBy?: string[];
     vip?: string;
     origin?: string;
     router: string;

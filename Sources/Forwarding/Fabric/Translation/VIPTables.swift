@@ -32,7 +32,7 @@ package struct VIPTables: Sendable {
     ) -> Set<DevicePath> {
         var toggled: [DevicePath: (frontends: Set<EndpointRecord>, servers: Set<EndpointRecord>)] = [:]
         func toggle(_ vip: VIP, _ index: Int32, in topology: Topology) {
-            toggled[vip.routerPath, default: ([], [])].frontends.formSymmetricDifference(vip.frontends(index))
+            toggled[vip.routerPath, default: ([], [])].frontends.formSymmetricDifference(vip.endpoints(index))
             toggled[vip.routerPath, default: ([], [])].servers.formSymmetricDifference(vip.servers(index, in: topology))
         }
         for path in changed.sorted() {
@@ -61,7 +61,7 @@ package struct VIPTables: Sendable {
 }
 
 extension VIP {
-    fileprivate func frontends(_ index: Int32 = -1) -> Set<EndpointRecord> {
+    fileprivate func endpoints(_ index: Int32 = -1) -> Set<EndpointRecord> {
         let own = addresses.filter { !$0.isUnspecified }.map { ($0, port) }
         let entries = isPublished ? addresses.map { (Prefix.all($0.family).address, entryPort) } : []
         return Set(
@@ -90,7 +90,7 @@ extension TopologyDifference {
             let servers = before?.router == after?.router ? had.symmetricDifference(has) : had.union(has)
             for case let vip? in before == after ? [after] : [before, after] {
                 let router = Tag.router(vip.routerPath)
-                for record in before == after ? servers : servers.union(vip.frontends()) {
+                for record in before == after ? servers : servers.union(vip.endpoints()) {
                     if record.address.isUnspecified {
                         tags.insert(.entryPort(record.port, router: router))
                         continue

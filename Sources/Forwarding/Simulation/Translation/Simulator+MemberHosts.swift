@@ -10,12 +10,18 @@ extension Simulator {
     /// Maximum number of routers between a virtual address and a member whose host is looked for.
     private static let routersToMember = 4
 
-    /// Whether a member is behind a port of a host that doesn't answer, or whose node is stopped.
+    /// Whether a member's port is down, its host doesn't answer, or its node is stopped. The first and the last may be a migration
+    /// or a restart, and count only with `countsStopped`.
     /// `port` is any port of the router that has the VIP.
     mutating func isOnLostHost(_ member: MemberRecord, from port: Int32, countsStopped: Bool = true) -> Bool {
         let index = exit(to: member.address, from: port)
         guard index >= 0 else { return false }
         let exit = portRecords[Int(index)]
+        if countsStopped, choices == nil {
+            depend(on: exit.tag)
+            depend(on: .service(at: exit.tag))
+            if fabric.isDown(PortIndex(index), state) { return true }
+        }
         guard exit.attachment == .remote, exit.host >= 0 else { return false }
         let host = fabric.hosts[Int(exit.host)].tag
         depend(on: .path(host: host))
@@ -58,16 +64,25 @@ extension Simulator {
 }
 
 extension Fabric {
-    /// The host of a pool member's port, as a router reaches it; `nil` if no single host is known.
+    /// Whether a port is disabled or unbound, or its host has found its interface missing or without a carrier.
+    package func isDown(_ index: PortIndex, _ state: any FlowStateView) -> Bool {
+        let port = ports[Int(index.value)]
+        return !port.isEnabled || port.attachment == .none
+            || state.health(of: Tag.serviceMember, pool: port.tag)?.isUp == false
+    }
+
     package func host(ofMember address: IPAddress, behind router: DevicePath, _ state: any FlowStateView) -> String? {
+        port(ofMember: address, behind: router, state).flatMap { topology.ports[path($0)]?.host }
+    }
+
+    /// A pool member's port, as a router reaches it; `nil` if no single port is known.
+    package func port(ofMember address: IPAddress, behind router: DevicePath, _ state: any FlowStateView) -> PortIndex?
+    {
         guard let any = topology.ports.ports(of: router).first(where: \.isEnabled), let start = port(any.path) else {
             return nil
         }
         var simulator = Simulator(fabric: self, state: state)
         let index = simulator.exit(to: address, from: start.value)
-        guard index >= 0, case .exterior(let host, _)? = topology.ports[portPaths[Int(index)]]?.attachment else {
-            return nil
-        }
-        return host
+        return index < 0 ? nil : PortIndex(index)
     }
 }

@@ -83,13 +83,7 @@ package struct VIPTable: IndexedTable {
     /// The first other VIP that has an address and the port of one in the table, in the same router or on the same host.
     func rival(of vip: VIP) -> VIP? {
         func competes(_ other: VIP) -> Bool {
-            guard other.port == vip.port, other.transport == vip.transport, other.path != vip.path else { return false }
-            let sharesHost =
-                vip.isPublished && other.isPublished
-                && (vip.hosts.isEmpty || vip.hosts.contains(where: other.isPublished(on:)))
-            return other.addresses.contains {
-                vip.addresses.contains($0) && (sharesHost || other.routerPath == vip.routerPath && !$0.isUnspecified)
-            }
+            other.path != vip.path && vip.conflicts(with: other.frontends)
         }
         let first = Self.frontends(of: vip).compactMap { byFrontend[$0]?.first { all[$0].map(competes) == true } }.min()
         return first.flatMap { all[$0] }

@@ -48,7 +48,8 @@ extension Topology {
         if vip.transport == .udp, vip.port == VXLAN.port {
             problem("udp port \(VXLAN.port) is reserved for the hosts' tunnels", "publish another port")
         }
-        if outsideRouters.contains(where: { $0.publications.contains(where: vip.collides) }) {
+        let publishers = outsideRouters.filter { $0.publications.contains { $0.ports.contains(vip.port) } }
+        if vip.conflicts(with: publishers.flatMap(\.publishedFrontends)) {
             problem("a router already publishes \(vip.transport) port \(vip.port)", "use another port, or other hosts")
         }
     }
@@ -61,12 +62,5 @@ extension Topology {
             found += vips.published.values
         }
         return found
-    }
-}
-
-extension VIP {
-    fileprivate func collides(with item: Publication) -> Bool {
-        item.transport == transport && item.ports.contains(port) && (hosts.isEmpty || hosts.contains(where: item.isOn))
-            && addresses.contains { $0 == item.address || $0.isUnspecified && item.published.isAt($0) }
     }
 }

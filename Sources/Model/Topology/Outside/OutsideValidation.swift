@@ -33,10 +33,20 @@ extension Topology {
                 "udp port \(VXLAN.port) is reserved for the hosts' tunnels, and stays closed",
                 remedy: "leave it out")
         }
-        for place in router.publications.indices { checkPublication(place, of: router, among: all, &found) }
+        if router.publications.isEmpty { return }
+        let others = all.map { $0.path == router.path ? router : $0 }.flatMap(\.publishedFrontends)
+        for (place, frontend) in router.publishedFrontends.enumerated() {
+            let rival = others.first { other in
+                guard frontend.conflicts(with: other), case .publication(let number) = other.source else {
+                    return false
+                }
+                return other.device != router.path || number <= place
+            }
+            checkPublication(place, of: router, rival: rival, &found)
+        }
     }
 
-    private func checkPublication(_ place: Int, of router: Router, among all: [Router], _ found: inout [Problem]) {
+    private func checkPublication(_ place: Int, of router: Router, rival: Frontend?, _ found: inout [Problem]) {
         let own = router.publications[place]
         let name = "\(router.path) publish \(place + 1)"
         if let pool = own.pool, pools[DevicePath(tenant: router.path.tenant, name: pool)] == nil {
@@ -45,13 +55,9 @@ extension Topology {
         if own.transport == .udp, own.ports.contains(VXLAN.port) {
             found.add(name, "udp port \(VXLAN.port) is reserved for the hosts' tunnels", remedy: "publish another port")
         }
-        let rival = all.first { other in
-            other.publications.prefix(other.path == router.path ? place : .max).contains {
-                $0.published.overlaps(own.published) && (own.hosts.isEmpty || own.hosts.contains(where: $0.isOn))
-            }
-        }
         guard let rival else { return }
         found.add(
-            name, "\(own.published) is already published by \(rival.path)", remedy: "use another port, or other hosts")
+            name, "\(own.published) is already published by \(rival.device)", remedy: "use another port, or other hosts"
+        )
     }
 }

@@ -10,6 +10,8 @@ package enum Transit {
     /// The MAC that routers send to.
     package static var hostMAC: MACAddress { MACAddress(bits: 0x0e5e_1f00_0002) }
 
+    /// The MAC that routers send the replies of announced VIPs from. Hosts forward these without a conntrack entry of their own.
+    package static var replyMAC: MACAddress { MACAddress(bits: 0x0e5e_1f00_0003) }
     private static let entryNumbers = 0x2000..<0x4000
     private static let poolNumbers = 0x4000..<0x8000
     private static let hostNumbers = 0x8000..<0xffff

@@ -32,12 +32,19 @@ extension GetCommand {
             }
         case "vip", "vips":
             try await show(
-                "vips", ["ROUTER", "ADDRESS", "SERVICE", "POOL", "MEMBER", "STATE", "HEALTH", "CONNECTIONS", "REASON"]
+                "vips",
+                [
+                    "ROUTER", "ADDRESS", "SERVICE", "POOL", "MEMBER", "STATE", "HEALTH", "CONNECTIONS", "REASON",
+                    "ANNOUNCED BY",
+                ]
             ) { (vip: VirtualAnswer) in
                 let start = [vip.router, vip.address, "\(vip.protocol) \(vip.ports.joined(separator: ", "))", vip.pool]
+                let hosts = vip.announcedBy.map { $0.isEmpty ? "no host" : $0.joined(separator: ", ") } ?? ""
                 return vip.members.isEmpty
-                    ? [start + ["none", "", "", "", ""]]
-                    : vip.members.map { start + [$0.name, $0.state, $0.health, "\($0.connections)", $0.reason ?? ""] }
+                    ? [start + ["none", "", "", "", "", hosts]]
+                    : vip.members.map {
+                        start + [$0.name, $0.state, $0.health, "\($0.connections)", $0.reason ?? "", hosts]
+                    }
             }
         case "published":
             try await show("published", ["HOSTS", "ADDRESS", "SERVICE", "TO", "SET BY"], none: "no published ports") {

@@ -68,9 +68,15 @@ final class HealthCheckService: NodeService {
                     running.withLock { [view = peers.view] in $0.stoppedHosts.update(view, now: monotonicNanoseconds())
                     })
             },
-            Controller("pool-alarms", every: .seconds(1)) { [self] _ in
-                guard hasPools || replica.alarms.isRaised(.pool) else { return }
-                replica.alarms.set(.pool, try await worker.run { [agent] in agent.poolAlarms(agent.topology) })
+            Controller("pool-alarms", every: .seconds(1)) { [self] pass in
+                let topology = replica.state.topology
+                guard
+                    hasPools || topology.routers.values.contains(where: { !$0.publications.isEmpty })
+                        || replica.alarms.isRaised(.pool)
+                else { return }
+                // Each pass reads all frontends.
+                pass.period = .seconds(1 + topology.vips.count / 2000)
+                replica.alarms.set(.pool, try await worker.run { [agent] in agent.frontendAlarms(topology) })
             }.with(initialDelay: .seconds(1)),
         ]
     }

@@ -8,37 +8,51 @@ import Topology
 import Wire
 
 extension Agent {
-    /// Alarms about virtual addresses without a member that takes new connections.
-    func poolAlarms(_ topology: Topology) -> [Alarm] {
-        if topology.pools.isEmpty { return [] }
-        let dead = reach().dead
-        var alarms = fullPoolAlarms(topology)
-        for router in topology.routers.values where router.isEnabled && !router.translation.virtual.isEmpty {
-            let unserved = topology.unserved(of: router) { works($1, in: $0, behind: router.path, lost: dead) }
-            let served = Set(Set(router.translation.virtual).subtracting(unserved).map(\.pool))
-            for virtual in unserved where !Transit.isEntry(virtual.address) {
-                let pool = DevicePath(tenant: router.path.tenant, name: virtual.pool)
-                // A pool with selectors is published in both families, even if its workloads have one.
-                if Transit.contains(Prefix(virtual.address)), served.contains(virtual.pool),
-                    topology.pools[pool]?.members.contains(where: { $0.address.family == virtual.address.family })
-                        == false
-                {
-                    continue
-                }
-                let (cause, remedy, hosts) = explain(
-                    topology.pools[pool], virtual.address.family, router.path, dead: dead)
-                let subject =
-                    Transit.contains(Prefix(virtual.address))
-                    ? "published port \"\(virtual.id)\"" : "VIP \(virtual.address)"
-                alarms.append(
-                    Alarm(
-                        .pool, about: "\(router.path) \(virtual.id)",
-                        "\(subject) of router \(router.path) has no member: "
-                            + "in pool \(pool), \(cause)",
-                        remedy: "\(remedy); see selvage member \(pool)", downHosts: hosts))
+    /// Further frontends without a server are only counted.
+    private static let maxFrontendAlarms = 64
+
+    /// Alarms about frontends that conflict, or have no server for new connections.
+    ///
+    /// - Parameter stored: the topology without this host's entry addresses.
+    func frontendAlarms(_ stored: Topology) -> [Alarm] {
+        let (inForce, downPorts) = (topology, downPorts)
+        let failures = Failures(
+            hosts: reach().dead, addresses: Set(downPorts.flatMap { $0.addresses.map(\.address) + leases(at: $0.path) })
+        )
+        var unserved: [String: Alarm] = [:]
+        for frontend in stored.routers.values.flatMap(\.frontends) + stored.vips.values.flatMap(\.frontends)
+        where stored.routers[frontend.device]?.isEnabled == true {
+            if let workload = frontend.workload, downPorts.contains(where: { $0.path == workload }) {
+                unserved[frontend.name] = Alarm(
+                    .pool, about: frontend.name, "\(frontend.name) has no server: port \(workload) is down",
+                    remedy: "start the workload; see selvage describe port \(workload)")
+            }
+            for pool in frontend.pools.compactMap({ inForce.pools[$0] }) {
+                // A Service that is scaled to zero, or on its way there.
+                if frontend.origin != nil, pool.members.allSatisfy({ $0.state != .up }) { continue }
+                guard let (cause, remedy, hosts) = shortfall(of: pool, for: frontend, failures) else { continue }
+                let subject = "\(frontend.name) \(pool.path)"
+                unserved[subject] = Alarm(
+                    .pool, about: subject, "\(frontend.name) has no member: in pool \(pool.path), \(cause)",
+                    remedy: "\(remedy); see selvage member \(pool.path)", downHosts: hosts)
             }
         }
-        return alarms
+        var alarms = unserved.sorted { $0.key < $1.key }.prefix(Self.maxFrontendAlarms).map(\.value)
+        if unserved.count > alarms.count {
+            alarms.append(
+                Alarm(
+                    .pool, about: "more", "\(unserved.count - alarms.count) more frontends have no member",
+                    remedy: "see selvage get vips"))
+        }
+        let conflicts = Set(stored.frontendConflicts().map { $0.description() }).sorted()
+        return alarms + fullPoolAlarms(inForce)
+            + conflicts.map { Alarm(.pool, about: $0, $0, remedy: FrontendConflict.remedy) }
+    }
+
+    private struct Failures {
+        var hosts: Set<String>
+        /// Those of the ports that are down, in any tenant.
+        var addresses: Set<IPAddress>
     }
 
     private func fullPoolAlarms(_ topology: Topology) -> [Alarm] {
@@ -56,19 +70,26 @@ extension Agent {
         }
     }
 
-    private func explain(
-        _ pool: Pool?, _ family: AddressFamily, _ router: DevicePath, dead: Set<String>
-    ) -> (cause: String, remedy: String, downHosts: [String]) {
-        let members = pool?.members.filter { $0.address.family == family } ?? []
+    /// `nil` if a member takes new connections.
+    private func shortfall(of pool: Pool, for frontend: Frontend, _ failures: Failures) -> (
+        cause: String, remedy: String, downHosts: [String]
+    )? {
+        let (family, router) = (frontend.address?.family, frontend.device)
+        let members = pool.members.filter { family ?? $0.address.family == $0.address.family }
         if members.isEmpty {
             return (
-                "there is no IPv\(family.rawValue) member",
+                family.map { "there is no IPv\($0.rawValue) member" } ?? "there is no member",
                 "add one, or check that the selected workloads have an address or a DHCP lease", []
             )
         }
         let configured = members.filter { $0.state == .up && $0.weight > 0 }
         if configured.isEmpty { return ("all members are draining, set down or have weight 0", "enable a member", []) }
-        let hosts = configured.map { host(of: $0, behind: router, among: dead) }
+        let running = configured.filter {
+            !failures.addresses.contains($0.address) || downPort(of: $0, behind: router) == nil
+        }
+        if running.isEmpty { return ("the ports of all members are down", "start a workload", []) }
+        if running.contains(where: { works($0, in: pool, behind: router, lost: failures.hosts) }) { return nil }
+        let hosts = running.map { host(of: $0, behind: router, among: failures.hosts) }
         if hosts.contains(nil) { return ("health checks fail", "start a server", []) }
         let names = Set(hosts.compactMap(\.self)).sorted()
         return ("all members are on unreachable hosts (\(names.joined(separator: ", ")))", "bring a host back", names)

@@ -16,7 +16,7 @@ import Synchronization
 import Topology
 import Wire
 
-/// Reports to all hosts whether the service ports and segment ports of this host work: their interfaces exist, are up and have a
+/// Reports to all hosts whether the service ports, segment ports and possible pool members of this host work: their interfaces exist, are up and have a
 /// carrier. The other hosts detect by themselves when a whole host fails.
 final class PortHealthService: NodeService {
     private let replica: Replica
@@ -26,6 +26,7 @@ final class PortHealthService: NodeService {
     private let segments: SegmentService
     private struct Watched {
         var reports = HealthReports()
+        var workloads = HealthReports()
         var readiness = SegmentReadiness()
     }
     private let watched = Mutex(Watched())
@@ -86,6 +87,7 @@ final class PortHealthService: NodeService {
             }
         }
         watched.withLock { watched in
+            noteWorkloads(topology, except: local, &watched.workloads)
             watched.reports.keep { path in
                 if local[path] != nil { return true }
                 guard case .exterior(let host, _)? = topology.ports[path]?.attachment else { return false }
@@ -110,6 +112,28 @@ final class PortHealthService: NodeService {
             replica.alarms.set(
                 .services, trouble.map { Alarm(.services, $0, remedy: "check that interface and its cable") })
             noteLost(topology, &watched.reports)
+        }
+    }
+
+    /// Reports the workloads of tenants that publish ports or have pools. A stopped workload is no trouble in itself.
+    private func noteWorkloads(_ topology: Topology, except others: [PortPath: String], _ reports: inout HealthReports)
+    {
+        let tenants = Set(
+            topology.routers.values.filter {
+                !$0.translation.virtual.isEmpty || !$0.publications.isEmpty || topology.vips.count(of: $0.path) > 0
+            }.map(\.path.tenant))
+        reports.keep { topology.ports[$0]?.host == agent.host }
+        guard !tenants.isEmpty,
+            let links = DroppedErrors.attempt("pools may use members that are down", { try LinkCache.links() })
+        else { return }
+        let running = Set(links.filter { $0.flags & Self.running == Self.running }.map(\.name))
+        for (interface, paths) in topology.ports.bound(to: agent.host) {
+            for path in paths
+            where tenants.contains(path.device.tenant) && others[path] == nil
+                && topology.ports[path]?.isOfWorkload == true
+            {
+                note(path, isUp: running.contains(interface), &reports, isLogged: false)
+            }
         }
     }
 
@@ -148,7 +172,7 @@ final class PortHealthService: NodeService {
         return flags & running == running ? nil : "interface \(interface) has no carrier"
     }
 
-    private func note(_ path: PortPath, isUp: Bool, _ reports: inout HealthReports) {
+    private func note(_ path: PortPath, isUp: Bool, _ reports: inout HealthReports, isLogged: Bool = true) {
         let port = Wire.Tag.port(path)
         let known = agent.state.health(of: Wire.Tag.serviceMember, pool: port)
         let now = monotonicNanoseconds()
@@ -163,6 +187,7 @@ final class PortHealthService: NodeService {
         flowState.replicate(entries, isUrgent: isNews, now: now)
         guard isNews else { return }
         agent.stateChanged([.service(at: port)])
+        guard isLogged else { return }
         let what = agent.topology.ports.shared.contains(path) ? "L2 gateway" : "service"
         Log.health.log(
             level: isUp ? .info : .warning, "\(what) port is \(isUp ? "up" : "down")", metadata: path.logFields())

@@ -12,39 +12,40 @@ import Wire
 
 /// Health and connection counts of pool members.
 extension NodeReports {
+    func announcers(of address: IPAddress, byBGP: Bool) -> [String] { vips.announcers(of: address, byBGP: byBGP) }
+
     func members(of name: String) -> [MemberAnswer] {
         let stored = replica.state.topology
         let topology = agent.withCurrentMembers(stored)
         guard let path = DevicePath(name), let pool = topology.pools[path] else { return [] }
         let routers = topology.routers.values.filter { topology.balances($0, path) }.sorted { $0.path < $1.path }
+        let frontends =
+            routers.flatMap(\.frontends).filter { $0.pool == path } + stored.vips.using(path).flatMap(\.frontends)
         return pool.members.map { member in
             MemberAnswer(
                 member: member.value(.api), workload: member.selected?.description,
                 selector: stored.entry(
                     of: stored.pools[path] ?? pool, selecting: member.selected, servicePort: member.port)?.value(.api),
-                views: routers.map { view(of: member, of: pool, from: $0) })
+                views: routers.map { view(of: member, of: pool, from: $0, frontends) })
         }
     }
 
     /// Ports of a member whose connections are counted, at most.
     private static let countedPorts = 256
 
-    private func view(of member: PoolMember, of pool: Pool, from router: Router) -> MemberAnswer.View {
+    private func view(of member: PoolMember, of pool: Pool, from router: Router, _ frontends: [Frontend])
+        -> MemberAnswer.View
+    {
         let known = agent.health(of: member, in: pool, behind: router.path)
         // A member without a configured port gets connections at the ports of the virtual address.
         var ports: Set<UInt32> = []
-        for vip in replica.state.topology.vips.using(pool.path) where vip.routerPath == router.path {
-            ports.insert(UInt32(vip.transport.number) << 16 | UInt32(member.port ?? vip.port))
-        }
-        for virtual in router.translation.virtual + replica.state.topology.publishedAddresses(of: router)
-        where virtual.pool == pool.path.name {
-            if let own = member.port {
-                ports.insert(UInt32(virtual.ipProtocol) << 16 | UInt32(own))
-                continue
-            }
-            for range in virtual.ports.sorted() where range.last >= range.first {
-                for asked in Int(range.first)...Int(range.last) where ports.count < Self.countedPorts {
-                    ports.insert(UInt32(virtual.ipProtocol) << 16 | UInt32(asked))
+
+        for frontend in frontends where frontend.device == router.path {
+            for range in member.port.map({ [PortRange($0, $0)] }) ?? frontend.targets {
+                for port in stride(from: range.first, through: range.last, by: 1).prefix(
+                    Self.countedPorts - ports.count)
+                {
+                    ports.insert(UInt32(frontend.ipProtocol) << 16 | UInt32(port))
                 }
             }
         }
@@ -54,10 +55,13 @@ extension NodeReports {
                     to: member.address, port: UInt16(truncatingIfNeeded: one), ipProtocol: UInt8(one >> 16),
                     zone: .router(router.path))
         }
-        if let host = agent.host(of: member, behind: router.path, among: agent.reach().dead) {
+        let lostHost = agent.host(of: member, behind: router.path, among: agent.reach().dead)
+        if let reason = lostHost.map({ "its host \($0) doesn't respond" })
+            ?? agent.downPort(of: member, behind: router.path).map({ "its port \($0) is down" })
+        {
             let since = known.flatMap { $0.isUp ? nil : rfc3339(Int64($0.since / 1000)) }
             return MemberAnswer.View(
-                router: router.path.description, health: "down", reason: "its host \(host) doesn't respond",
+                router: router.path.description, health: "down", reason: reason,
                 since: since, connections: connections)
         }
         return MemberAnswer.View(

@@ -46,6 +46,8 @@ final class VIPService: NodeService {
     /// Both exist only while the cluster has such VIPs.
     private let worker = Mutex<SerialThread?>(nil)
     private let progress = Mutex<Progress?>(nil)
+    /// The last election's claims by host.
+    private let announcements = Mutex<[String: [IPAddress: VIPClaim]]>([:])
 
     init(
         replica: Replica, agent: Agent, rpc: PeerClient, peers: PeerMonitor, host: HostService,
@@ -79,6 +81,12 @@ final class VIPService: NodeService {
     func stop() {
         worker.withLock { $0.take() }?.finish()
         progress.withLock { $0.take() }?.announcer.stop()
+    }
+
+    func announcers(of address: IPAddress, byBGP: Bool) -> [String] {
+        let claims = announcements.withLock { $0.compactMapValues { $0[address] } }
+        let best = claims.values.map(\.rank).max()
+        return claims.filter { byBGP ? $0.value.rank == best : $0.value.hold != .free }.keys.sorted()
     }
 
     func daemonStatus() async -> DaemonStatus? {
@@ -164,6 +172,8 @@ final class VIPService: NodeService {
         let hasReturned = !lostBefore.isSubset(of: lost) && 2 * lostBefore.count <= view.peers.count + 1
         if progress.election.update(progress.input, now: now) || isDue || hasReturned {
             exchange.publish(progress.election.claims)
+            let all = progress.input.others.merging([agent.host: progress.election.claims]) { $1 }
+            announcements.withLock { $0 = all }
             progress.failures.announcements =
                 progress.announcer.announceOnLAN(
                     progress.election, links: progress.candidacy.links, renewsAll: hasReturned)

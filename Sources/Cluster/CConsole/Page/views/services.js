@@ -37,17 +37,21 @@ const COLUMNS = [
     { title: "Address", values: (one) => [one.address] },
     { title: "Ports", values: ({ protocol, ports }) => [`${protocol} ${ports.join(", ")}`] },
     { title: "Endpoints", values: (one) => [`${serving(one)}`], show: poolHealth },
+    { title: "Announced by", values: ({ announcedBy }) => [announcedBy ? announcedBy.join(", ") || "no host" : ""] },
     { title: "Router", values: ({ router }) => [router], show: ({ router }) => objectLink("router", router) },
     { title: "Show", values: () => [], show: links },
 ];
 
 /** @param {Table<Virtual>} all */
 function serviceTable({ items, count }) {
-    const hasOrigins = items.some(({ origin }) => origin);
+    const unused = [
+        !items.some(({ origin }) => origin) && "Namespace",
+        !items.some(({ announcedBy }) => announcedBy) && "Announced by",
+    ];
     return [
         count > items.length &&
         callout("warn", `The table shows the first ${number(items.length)} of ${number(count)} VIPs.`),
-        listing("VIP", items, COLUMNS.filter(({ title }) => hasOrigins || title !== "Namespace")),
+        listing("VIP", items, COLUMNS.filter(({ title }) => !unused.includes(title))),
     ];
 }
 
