@@ -2,8 +2,6 @@
 
 import select
 import socket
-from dataclasses import dataclass
-from itertools import count, product
 
 import hosts
 import pytest
@@ -11,12 +9,11 @@ from cluster import SLOWNESS
 from harness.waiting import wait_until
 from lan import answers, sh, socket_at
 from pytest import mark
-from shop import TCP, UDP, VIP, VM, address, both, subnets, tenant, upcalls
+from server_pool import FAMILIES, PORT, ServerPool, exchange
+from shop import TCP, UDP, VIP, address, both, subnets, upcalls
 
 pytestmark = mark.cluster
 SECOND_VIP = {4: "10.9.0.2", 6: "fd00:9::2"}
-PORT = 9000
-FAMILIES = {4: socket.AF_INET, 6: socket.AF_INET6}
 
 
 class Segment:
@@ -81,52 +78,21 @@ class Uplinks:
             self.lan.apply({"tenants": {"shop": self.shop}})
 
 
-@dataclass
-class Connection:
-    client: socket.socket
-    server: socket.socket
-    # The client's address as the server sees it.
-    seen: tuple
-
-    def request(self):
-        self.client.send(b"?")
-        data, sender = self.server.recvfrom(9)
-        assert data == b"?" and sender in (None, self.seen)
-
-    def reply(self):
-        self.server.sendto(b"!", self.seen)
-        assert self.client.recv(9) == b"!"
-
-
-class Site:
+class Site(ServerPool):
     """A client, and a pool of two servers on n3."""
 
     def __init__(self, lan, kind):
-        lan.build(3)
-        self.lan, self.servers = lan, [VM(lan, f"server{n}", "n3", 2, 10 + n, security="web") for n in (1, 2)]
-        self.source_ports = count(20_000)
+        super().__init__(lan)
+        shop = self.shop
         self.client = lan.places["client"] = hosts.Place()
         for n in 1, 2:
             self.client.cable(f"eth{n}", lan.places[f"n{n}"], "lan0")
             sh(lan.places[f"n{n}"], "ip link set lan0 up")
-        shop = tenant(self.servers)
-        shop["securityGroups"]["web"]["in"] += both(port=PORT)
         for vip in (*VIP.values(), *SECOND_VIP.values()):
             shop["routers"]["gw"]["vips"] += both(address=vip, port=PORT, pool="www")
         self.edge = kind(lan, self.client, shop)
         lan.apply({"tenants": {"shop": shop}})
-        self.listeners = [self.listen(server.place, *key) for server in self.servers for key in product(FAMILIES, (TCP, UDP))]
         self.await_path("n1")
-
-    def listen(self, place, family, protocol):
-        listener = socket_at(place, FAMILIES[family], protocol)
-        if family == 6:
-            listener.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
-        listener.settimeout(10 * SLOWNESS)
-        listener.bind(("", PORT))
-        if protocol == TCP:
-            listener.listen()
-        return listener
 
     def await_path(self, host):
         """Waits until the client's traffic passes a host, in both directions."""
@@ -139,31 +105,9 @@ class Site:
         for vip in VIP.values():
             answers("server", self.client, vip, 8080)
 
-    def connect(self, destination, protocol, source_port=None):
-        client = socket_at(self.client, FAMILIES[6 if ":" in destination else 4], protocol)
-        client.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        client.settimeout(10 * SLOWNESS)
-        client.bind(("", source_port or next(self.source_ports)))
-        client.connect((destination, PORT))
-        if protocol == UDP:
-            client.send(b"?")
-        (listener,), _, _ = select.select(self.listeners, [], [], 10 * SLOWNESS)
-        server, seen = listener.accept() if protocol == TCP else (listener, listener.recvfrom(9)[1])
-        server.settimeout(10 * SLOWNESS)
-        connection = Connection(client, server, seen)
-        connection.reply()
-        return connection
-
     def open_all_kinds(self, protocols=(TCP, UDP)):
         destinations = [*VIP.values(), *self.servers[0].addresses.values()]
         return [self.connect(destination, protocol) for destination in destinations for protocol in protocols for _ in range(3)]
-
-    def await_replication(self, connections):
-        def are_replicated():
-            listed = self.lan.ask("n2", "state", "--host", "n2", "-o", "wide")
-            return all(f":{connection.client.getsockname()[1]} " in listed for connection in connections)
-
-        wait_until(are_replicated, "the connections' records on n2", 20 * SLOWNESS, pause=0.2)
 
 
 def fail_over(site, crashes):
@@ -180,12 +124,6 @@ def fail_back(site, crashes):
         site.lan.start("n1")
     site.edge.set_first_cable("up")
     site.await_path("n1")
-
-
-def exchange(connections):
-    for connection in connections:
-        connection.request()
-        connection.reply()
 
 
 @mark.parametrize(("kind", "crashes"), [
@@ -249,7 +187,6 @@ def test_a_busy_uplink_needs_no_upcalls_beside_the_clients_of_another(lan):
 
 @mark.long
 def test_unanswered_sessions_by_two_uplinks_get_different_tuples(lan):
-    """ECMP puts them on the slow path."""
     site = Site(lan, Uplinks)
     for route in site.edge.shop["routers"]["gw"]["routes"]:
         route["weight"] = 1

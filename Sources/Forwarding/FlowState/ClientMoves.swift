@@ -65,6 +65,8 @@ package final class ClientMoves: Sendable {
         guard let record, !record.phase.hasEnded, !record.traits.contains(.clientOwnsAddress),
             !Transit.isEntry(key.tuple.destination)
         else { return [] }
+        // A SYN never continues a moved connection.
+        if record.traits.contains(.external), key.tuple.ipProtocol == IPProtocol.tcp { return [] }
         var prefixes: [Tag] = []
         for case .translation(let use) in record.path.rows(after: key.tuple) {
             prefixes += Tag.clientPrefixLengths(key.tuple.family).map {

@@ -94,7 +94,7 @@ extension TrackedRows {
         let tuple = key.tuple
         return try ConnectionRow(
             key: key, reply: Self.kind == .translation ? reader.sides(tuple.family, tuple.ipProtocol) : tuple.reversed,
-            stamp: RowStamp(bits: reader.number()), milestones: reader.number(UInt8.self) & 0x7f,
+            stamp: RowStamp(bits: reader.number()), milestones: reader.number(UInt8.self),
             age: reader.age(plus: older))
     }
 

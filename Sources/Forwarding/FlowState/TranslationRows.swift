@@ -59,7 +59,7 @@ final class TranslationRows: TrackedRows {
             state.now = max(state.now, now)
             let noted = state.table.note(
                 use.original, use.reply, zone: use.zone, isReturn: use.isReturn, flags: flags, owner: owner,
-                displaces: use.isFromDatapath, now: now)
+                displaces: use.isFromDatapath, isExternal: use.isExternal, changesEdge: use.changesEdge, now: now)
             let outcome = state.table.records.replicate(noted, as: .translation, replicationLog, &newEntries)
             return (outcome, state.table.ports.isWanting)
         }

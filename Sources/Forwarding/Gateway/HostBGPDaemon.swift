@@ -6,7 +6,7 @@ import Topology
 import Wire
 
 /// BIRD in the host's own network namespace, which announces the addresses of VIPs. It imports nothing and has no kernel protocol,
-/// so it can't change the host's routes. It ends with the node, and peers bridge that by graceful restart (RFC 4724).
+/// so it can't change the host's routes. A ``BirdKeeper`` lets its sessions survive a restart of the node.
 package final class HostBGPDaemon: Sendable {
     private struct Orders: Equatable {
         var settings: HostBGP
@@ -15,7 +15,7 @@ package final class HostBGPDaemon: Sendable {
     }
 
     private struct Run {
-        var process: BirdProcess?
+        var process: BirdKeeper?
         var supervisor = DaemonSupervisor(pauseMilliseconds: 100...10_000)
         var configured: Orders?
         var ends: [IPAddress: BirdPeers.LocalEnd] = [:]
@@ -39,6 +39,11 @@ package final class HostBGPDaemon: Sendable {
         }
         let log = try DaemonLog(files: files)
         try thread.start("sel-host-bgp") { [self] _ in serve(log) }
+    }
+
+    /// Keeps the daemon of an earlier run alive while a starting node finds out whether it needs one.
+    package static func holdEarlier(directory: String) -> Descriptor? {
+        BirdKeeper.hold("\(directory)/\(name)", creating: false)
     }
 
     package func set(_ settings: HostBGP, announcing addresses: Set<IPAddress>) {
@@ -75,8 +80,14 @@ package final class HostBGPDaemon: Sendable {
     }
 
     private func serve(_ log: DaemonLog) {
-        EarlierDaemons.awaitEnd([files])
-        var run = Run()
+        let hold = BirdKeeper.hold(files, creating: true)
+        defer { withExtendedLifetime(hold) {} }
+        var run = Run(process: BirdKeeper(running: files))
+        if run.process == nil {
+            EarlierDaemons.awaitEnd([files])
+        } else {
+            run.supervisor.started(now: monotonicNanoseconds())
+        }
         while !thread.isClosed {
             var problem: String?
             do { try step(&run, log) } catch is DaemonBusy {} catch { problem = "\(error)" }
@@ -87,13 +98,14 @@ package final class HostBGPDaemon: Sendable {
             log.trim()
             thread.waker.wait(until: monotonicNanoseconds() + 1_000_000_000)
         }
-        if thread.orders.keepsRoutes { run.process?.kill() } else { run.process?.stop() }
+        if thread.orders.keepsRoutes { return }
+        run.process?.stop()
         BirdFiles(files).remove()
     }
 
     private func step(_ run: inout Run, _ log: DaemonLog) throws {
         let (orders, bird, now) = (thread.orders, BirdFiles(files), monotonicNanoseconds())
-        if run.process?.end() != nil {
+        if run.process?.isRunning == false {
             Log.gateway.warning("the routing daemon for VIPs exited: restarting it")
             run.process = nil
             run.supervisor.ended(now: now)
@@ -110,10 +122,7 @@ package final class HostBGPDaemon: Sendable {
         }
         if run.process == nil, run.supervisor.mayStart(now: now) {
             do {
-                // Peers keep the routes only if the daemon says that forwarding went on.
-                run.process = try BirdProcess.start(
-                    bird.configuration, socket: bird.socket, in: nil, isRecovering: true, log: log.descriptor.number,
-                    shutdownRelay: nil)
+                run.process = try BirdKeeper(starting: files, log: log.descriptor.number)
                 run.supervisor.started(now: now)
             } catch { run.supervisor.failedToStart("\(error)", now: now) }
         }

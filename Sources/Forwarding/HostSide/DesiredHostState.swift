@@ -59,6 +59,8 @@ package struct DesiredHostState: Sendable, Equatable {
     /// The published VIP objects of all hosts. Comparing this table is cheap, unlike filtering it.
     var vips = NamedTable<VIP>()
     var vipEntries: [IPAddress] = []
+    /// Whether all nodes can continue each other's connections to announced VIPs: see ``TunnelKeys/recordsFormat``.
+    package var sharesVIPConnections = true
     let host: String
     /// Containers whose published ports none of their networks leads to.
     var unreachable: [PortPath] = []

@@ -14,6 +14,8 @@ package struct HostEnvironment: Sendable, Equatable {
     package var nodePorts: [Listener] = []
     /// See `TrackingShares`.
     package var crowdedZones: Set<UInt16> = []
+    /// Whether the host's firewall drops requests to announced VIPs unless the host translates them.
+    package var needsDNAT = false
     package var leases: [PortPath: [IPAddress]] = [:]
     /// `nil` until they have been asked.
     package var otherHosts: [Exposure]?

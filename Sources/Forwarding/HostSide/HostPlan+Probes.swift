@@ -27,6 +27,25 @@ extension HostPlan {
             }
         }
         for forward in network.forwards where forward.ipProtocol != IPProtocol.sctp { addProbes(for: forward) }
+        addAnnouncedVIPProbes()
+    }
+
+    /// Tries one VIP of each family.
+    private mutating func addAnnouncedVIPProbes() {
+        for family in Transit.families {
+            let candidates = vips.untranslated.values.joined().filter {
+                $0.address.family == family && $0.ipProtocol != IPProtocol.sctp
+            }
+            guard
+                let vip = candidates.min(by: {
+                    ($0.address, $0.ipProtocol, $0.port) < ($1.address, $1.ipProtocol, $1.port)
+                }),
+                let link = vips.targets[vip]?.link,
+                let path = state.internetPaths.first(where: { $0.address.family == family })
+            else { continue }
+            let request = Self.request(vip.ipProtocol, from: HostProbe.remote(family), to: vip.address, vip.port)
+            probes.append(HostProbe(input: path.link, output: link.interface, request: request, translated: request))
+        }
     }
 
     private mutating func addProbes(for forward: PortForward) {

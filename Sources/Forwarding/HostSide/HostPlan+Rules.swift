@@ -20,12 +20,12 @@ import Wire
 ///
 /// Rules name interfaces instead of numbering them, so that a saved copy loads when these don't exist.
 extension HostPlan {
-    private static let fromEgress = "iifname \"\(EgressID.prefix)*\""
-    private static let toEgress = "oifname \"\(EgressID.prefix)*\""
-    private static let hasEgressMark =
+    static let fromEgress = "iifname \"\(EgressID.prefix)*\""
+    static let toEgress = "oifname \"\(EgressID.prefix)*\""
+    static let hasEgressMark =
         "meta mark & \(0xff00_0000 ^ HostMark.hairpin) == \(HostMark.base) meta mark & 255 != 0"
-    private static let connectionMark = "ct mark & \(HostMark.connectionMask)"
-    private static let isPublished = "ct mark & \(HostMark.connectionMask & ~0xff) == \(HostMark.base)"
+    static let connectionMark = "ct mark & \(HostMark.connectionMask)"
+    static let isPublished = "ct mark & \(HostMark.connectionMask & ~0xff) == \(HostMark.base)"
     private static let isOutbound = "ct original zone \(EgressID.zones.lowerBound)-\(EgressID.zones.upperBound)"
     private static let refusal = "reject with icmpx admin-prohibited"
     /// Source ports for workloads' connections. Servers such as NFS trust low ones, and most UDP servers of hosts have low ones or
@@ -44,9 +44,9 @@ extension HostPlan {
         "last": "filter hook postrouting priority 200",
     ]
 
-    private static func setMark(_ mark: UInt32) -> String { "meta mark set meta mark & \(~HostMark.mask) | \(mark)" }
+    static func setMark(_ mark: UInt32) -> String { "meta mark set meta mark & \(~HostMark.mask) | \(mark)" }
 
-    private static func setConnectionMark(_ mark: UInt32) -> String {
+    static func setConnectionMark(_ mark: UInt32) -> String {
         "ct mark set ct mark & \(~HostMark.connectionMask) | \(mark)"
     }
 
@@ -79,6 +79,7 @@ extension HostPlan {
             }
         }
         if !egresses.isEmpty {
+            addUntranslatedReplyRules()
             addSteering()
             addAdmission()
             addEgressFilters()
@@ -121,7 +122,7 @@ extension HostPlan {
         dropLoopback(from)
         append(
             "early",
-            "\(from) ct original zone set iifname map \(set(egresses.map { "\"\($0.number.interface)\" : \($0.number.zone)" }))",
+            "\(from) \(hasUntranslatedReplies ? "ether saddr != \(Transit.replyMAC) " : "")ct original zone set iifname map \(set(egresses.map { "\"\($0.number.interface)\" : \($0.number.zone)" }))",
             "\(from) \(markByLink)")
         append(
             "remark", "\(Self.hasEgressMark) \(Self.setMark(0))",
@@ -261,7 +262,7 @@ extension HostPlan {
     }
 
     private mutating func addForwards() {
-        addVIPRules { "\(Self.setConnectionMark($0)) \(Self.setMark($0))" }
+        addVIPRules()
         for chain in ["inward", "own_inward"] where network.rules.packets.chains["vips"] != nil {
             append(chain, "jump vips")
         }

@@ -22,6 +22,11 @@ extension HostPlan {
         }
         var sent = request
         var text = "\(service) is published at \(destination)"
+        if !environment.needsDNAT,
+            network.vips[VIPFrontend(destination, ipProtocol: request.ipProtocol, port: port)]?.isAnnounced == true
+        {
+            return .published(interface: pair.bound, request, text: text + ": routed without NAT")
+        }
         if let entry = forward.entry, forward.entryClients?.contains(where: { $0.contains(request.source) }) != false {
             sent.destination = entry
             return .published(interface: pair.bound, sent, text: text + ": DNAT to the host's entry address \(entry)")

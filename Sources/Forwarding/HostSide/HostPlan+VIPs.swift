@@ -20,6 +20,7 @@ extension HostPlan {
         basis.hostAddresses = environment.nodeAddresses.union(desired.tunnelAddresses).union(own)
         basis.reserved =
             environment.nodePorts + desired.tunnelPorts.map { Listener(ipProtocol: IPProtocol.udp, port: $0) }
+        basis.sharesConnections = desired.sharesVIPConnections
         vips.update(desired.vips, basis)
         network.vips = vips.targets
         announceable = Set(vips.announced.keys).subtracting(basis.hostAddresses.union(knownAddresses))
@@ -31,14 +32,14 @@ extension HostPlan {
         }
     }
 
-    /// - Parameter marking: the statements that send a connection to an egress link.
-    mutating func addVIPRules(marking: (UInt32) -> String) {
+    mutating func addVIPRules() {
         // What is still addressed to a VIP after DNAT would be routed back to the network that sent it here.
         if !announceable.isEmpty {
             append("late", "meta pkttype host jump announced")
             // A tenant may use the same address for a workload.
             append("announced", "ct status snat,dnat return")
         }
+        addUntranslatedRequestRules()
         for family in Transit.families {
             let addresses = announceable.filter { $0.family == family }.sorted()
             if addresses.isEmpty { continue }
@@ -48,7 +49,10 @@ extension HostPlan {
             if network.rules.packets.chains[group.chain] == nil {
                 append(group.isAtHostAddresses ? "host_vips" : "vips", "jump \(group.chain)")
             }
-            let rule = vips.rules[group] ?? rule(for: group, members, marking: marking(group.mark))
+            let rule =
+                vips.rules[group]
+                ?? rule(
+                    for: group, members, marking: "\(Self.setConnectionMark(group.mark)) \(Self.setMark(group.mark))")
             vips.rules[group] = rule
             append(group.chain, rule)
         }

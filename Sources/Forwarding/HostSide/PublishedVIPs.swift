@@ -15,6 +15,7 @@ struct PublishedVIPs {
         var entries: [DevicePath: [IPAddress]] = [:]
         var hostAddresses: Set<IPAddress> = []
         var reserved: [Listener] = []
+        var sharesConnections = false
     }
 
     /// The VIPs that one rule matches. Rules are spread over several chains, because a change rewrites a whole chain.
@@ -33,6 +34,8 @@ struct PublishedVIPs {
 
     private(set) var targets: [VIPFrontend: VIPTarget] = [:]
     private(set) var entryPorts: [Group: [VIPFrontend: UInt16]] = [:]
+    /// The announced ones among them. Other computers' requests to these go to the router as they are.
+    private(set) var untranslated: [Group: Set<VIPFrontend>] = [:]
     /// The number of VIPs with `announce` at each address.
     private(set) var announced: [IPAddress: Int] = [:]
     /// VIPs at the node's own ports.
@@ -74,6 +77,15 @@ struct PublishedVIPs {
             if entryPorts[group]?.isEmpty == true { entryPorts[group] = nil }
             rules[group] = nil
             guard vip.isAnnounced, !address.isUnspecified else { continue }
+            if basis.sharesConnections, !basis.hostAddresses.contains(address) {
+                targets[frontend]?.isAnnounced = true
+                if isPresent {
+                    untranslated[group, default: []].insert(frontend)
+                } else {
+                    untranslated[group]?.remove(frontend)
+                }
+                if untranslated[group]?.isEmpty == true { untranslated[group] = nil }
+            }
             let count = announced[address, default: 0] + (isPresent ? 1 : -1)
             announced[address] = count == 0 ? nil : count
         }

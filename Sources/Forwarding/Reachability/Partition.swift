@@ -26,7 +26,7 @@ struct Partition {
     private(set) var namedVIPs: [Party: Set<DevicePath>] = [:]
     /// The VIP objects of all versions, and their ports by address.
     private(set) var vips: [VIP] = []
-    private(set) var frontends: [IPAddress: Services] = [:]
+    private(set) var endpoints: [IPAddress: Services] = [:]
     private var marks = AddressMarks([])
     private var classOfMark: [Int: Int] = [:]
 
@@ -50,7 +50,7 @@ struct Partition {
             vips += region.vips.filter { version == 0 || versions[0].whole.vips[$0.path] != $0 }
         }
         for frontend in vips.flatMap(\.endpoints) {
-            frontends[frontend.address, default: Services()].formUnion(frontend.services)
+            endpoints[frontend.address, default: Services()].formUnion(frontend.services)
         }
         for party in parties {
             guard let origin = party.origin else { continue }

@@ -263,6 +263,9 @@ extension Simulator {
         key.ipTTL = ttl - 1
         written.include(.ipTTL)
         setMACs(from: route.port, to: mac)
+        if router.translation >= 0, translating.externalReply != nil, portRecords[Int(route.port)].isOutside {
+            vouchForReply()
+        }
         leave(route.port, from: index, packet)
     }
 

@@ -59,6 +59,8 @@ package struct VIPTarget: Sendable, Equatable {
     package var entry: IPAddress
     package var port: UInt16
     package var link: EgressID
+    /// Whether only the host's own clients need the translation.
+    package var isAnnounced = false
 
     package init(_ entry: IPAddress, port: UInt16, link: EgressID) {
         (self.entry, self.port, self.link) = (entry, port, link)
@@ -97,6 +99,12 @@ extension TrackedConnection {
                 port: original.destinationPort)
         }
         guard let forward else { return isOurs }
+        if let address = original.destination, reply.source == address, mark & HostMark.mask == forward.mark,
+            network.vips[VIPFrontend(address, ipProtocol: original.ipProtocol, port: original.destinationPort)]?
+                .isAnnounced == true
+        {
+            return false
+        }
         // Connections from before an upgrade go straight to the target, too.
         let (actual, asked) = ((reply.source, reply.sourcePort), original.destinationPort)
         return mark & HostMark.mask != forward.mark

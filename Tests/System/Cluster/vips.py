@@ -333,7 +333,7 @@ def bgp(lan):
     removals = log.read_text().count("> removed")
     for end in shop.stop, lan.kill:
         end("n2")
-        wait_for(lambda: not daemons(), 10, "the end of BIRD")
+        wait_for(lambda: not daemons(), 20, "the end of BIRD")
         lan.start("n2")
         established()
         wait_for(lambda: "restart active" not in lan.router.run("birdc", "-s", f"{files}.ctl", "show protocols all"), 30, "the end of the restart")

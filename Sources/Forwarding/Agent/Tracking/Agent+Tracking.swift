@@ -100,7 +100,8 @@ extension Agent {
             }
             control.tracking.plan = TrackingPlan(
                 control.fabric, bound: control.numbers.keys, zones ?? noTable,
-                hasRecords: format.load(ordering: .relaxed) >= TunnelKeys.recordsFormat)
+                hasRecords: format.load(ordering: .relaxed) >= TunnelKeys.recordsFormat,
+                hostsByOrigin: Dictionary(control.peers.map { ($1.stampOrigin, $0) }, uniquingKeysWith: min))
         }
         let scope = control.tracking.scope
         collector.follow(control.fabric, scope, control.replication, peers: control.peers, now: monotonicNanoseconds())

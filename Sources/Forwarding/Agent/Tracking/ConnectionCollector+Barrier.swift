@@ -165,7 +165,9 @@ extension ConnectionCollector {
                     entries.append(DatapathConnection(client: record, in: zone))
                 }
                 // Another host's published port may have got the tuple since. Its replies would go to the wrong host.
-                if isEarly, Transit.isEntry(record.key.tuple.destination) { continue }
+                if isEarly, Transit.isEntry(record.key.tuple.destination) || record.value.traits.contains(.external) {
+                    continue
+                }
                 if let zone = zoneOfPort[record.value.server], !omissions.contains(.serverRestore) {
                     entries.append(DatapathConnection(server: record, in: zone))
                 }
@@ -271,7 +273,8 @@ extension ConnectionCollector {
                     )
                     entries.append(DatapathConnection(zone: zone, tuple, translated: tuple, label, used: row.life.used))
                 }
-                guard hasOtherClients || zoneOfAddress[row.original.source] != nil,
+                // An external client's next request tells which host it uses.
+                guard !row.life.isExternal, hasOtherClients || zoneOfAddress[row.original.source] != nil,
                     let start = Transit.isEntry(row.original.destination) ? outside : inner,
                     let port = batch.simulator.origin(of: row.original, routerPort: start),
                     let zone = view.scope.zones[fabric.tag(port)], zones.contains(zone),

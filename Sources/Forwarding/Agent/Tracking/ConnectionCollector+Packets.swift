@@ -121,7 +121,7 @@ extension ConnectionCollector {
             for hint in hints {
                 guard let zone = batch.view.zone(ofPort: hint.port), let owner = batch.view.port(zone),
                     var entry = tracker.find(hint.tuple, in: zone, now: now), entry.label.isClient,
-                    entry.label.peer == serverKey, Transit.isEntry(entry.tuple.destination) == isPublished
+                    entry.label.peer == serverKey, batch.view.fabric.isPublished(entry.tuple, at: owner) == isPublished
                 else { continue }
                 // The server's entry is outdated instead, which the record corrects.
                 if entry.phase.isAnswered, !request.isSYN {

@@ -131,7 +131,7 @@ extension ConnectionCollector {
     {
         let fabric = view.fabric
         let server = path?.server ?? fabric.port(ofKey: entry.label.peer)
-        let isPublished = fabric.ports[Int(port.value)].isOutside && Transit.isEntry(entry.tuple.destination)
+        let isPublished = fabric.isPublished(entry.tuple, at: port)
         let claimant =
             entry.label.isReservation
             ? entry.label.peer : isPublished ? UInt32(view.scope.ownEntryNumber) : TrackingLabel.portClaimant
@@ -142,6 +142,7 @@ extension ConnectionCollector {
             lifetimeSeconds: UInt32(lifetime(of: entry, for: owner) / 1_000_000_000),
             server: server.map(fabric.trackingID(of:)) ?? Tag(bits: 0), delivered: path?.delivered ?? entry.translated,
             claimant: claimant, host: view.host, charged: owner, path: PackedPath(rows, after: entry.tuple))
+        if fabric.isExternal(entry.tuple, at: port) { record.traits.insert(.external) }
         if fabric.has(entry.tuple.source, port, state) { record.traits.insert(.clientOwnsAddress) }
         if let server, fabric.has(record.delivered.destination, server, state) {
             record.traits.insert(.serverOwnsAddress)
@@ -279,7 +280,8 @@ extension ConnectionCollector {
                 found.append(key)
                 let hasClientMoved =
                     key.tuple == query.tuple && key.owner != query.sender
-                    && !batch.view.fabric.ports[Int(port.value)].isOutside
+                    && (!batch.view.fabric.ports[Int(port.value)].isOutside
+                        || batch.view.fabric.isExternal(key.tuple, at: port))
                 if query.handsOver || hasClientMoved, !entry.label.isReservation {
                     handOver(entry, &batch)
                 } else {

@@ -86,6 +86,7 @@ extension ConnectionCollector {
         guard record.isRouter else {
             return entry.label.clientMAC != record.mac && !fabric.has(entry.tuple.source, port, state)
         }
+        if record.isOutside { return fabric.isExternal(entry.tuple, at: port) }
         let hasPeers = batch.hasFailoverPeers[port] ?? !fabric.failoverPeers(of: port).isEmpty
         batch.hasFailoverPeers[port] = hasPeers
         return hasPeers

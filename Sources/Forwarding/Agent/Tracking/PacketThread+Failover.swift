@@ -16,7 +16,11 @@ extension PacketThread {
         if let index = fabric.trackedPort(withID: record.key.owner) {
             let owner = fabric.ports[Int(index.value)]
             // A workload's own address stays with its port, so the packet is forged.
-            if owner.isOutside || simulator.has(record.key.tuple.source, index) { return false }
+            if owner.isOutside && !record.value.traits.contains(.external)
+                || simulator.has(record.key.tuple.source, index)
+            {
+                return false
+            }
             let hint = EntryQuery.Hint(port: owner.tunnelKey, record.key.tuple)
             let query = EntryQuery(record.key.tuple, sentBy: record.key.owner, handsOver: true, hints: [hint])
             if owner.attachment == .local {
@@ -53,7 +57,15 @@ extension PacketThread {
 
     /// The record of the last simulated packet's connection, if the entry of another port owns it.
     private func movedConnection(of key: FlowKey, at port: PortIndex) -> StoredRecord? {
-        guard epoch.tracking.hasRecords, !key.isSYN, !epoch.fabric.ports[Int(port.value)].isOutside else { return nil }
+        guard epoch.tracking.hasRecords, !key.isSYN else { return nil }
+        if epoch.fabric.ports[Int(port.value)].isOutside, !epoch.fabric.isExternal(key.tuple, at: port) { return nil }
+        // A reply to an announced VIP's client, whose host has failed.
+        if let found = state.liveRecord(of: key.tuple, sentBy: epoch.fabric.trackingID(of: port)),
+            found.value.traits.contains(.external),
+            found.value.isOwnedByEntry, !state.canReach(found.value.host)
+        {
+            return found
+        }
         for missed in simulator.verdict.missed {
             let found: StoredRecord?
             switch missed {

@@ -24,7 +24,10 @@ package struct TrackingPlan: Sendable {
     /// The plan before ``TunnelKeys/trackingFormat``.
     package init() {}
 
-    package init(_ fabric: Fabric, bound: some Sequence<PortPath>, _ zones: Zones = .many, hasRecords: Bool = true) {
+    package init(
+        _ fabric: Fabric, bound: some Sequence<PortPath>, _ zones: Zones = .many, hasRecords: Bool = true,
+        hostsByOrigin: [UInt16: String] = [:]
+    ) {
         let topology = fabric.topology
         (scope.isAllowed, scope.hasRecords, scope.hasMirrors) = (true, hasRecords, !fabric.tables.mirrors.isEmpty)
         // Whether anything in the topology may read connection state.
@@ -32,13 +35,14 @@ package struct TrackingPlan: Sendable {
             !topology.securityGroups.isEmpty || !topology.chains.isEmpty
             || fabric.routers.contains { $0.translation >= 0 }
         guard isNeeded else { return }
+        addEntryHosts(fabric)
+        scope.hostsByOrigin = hostsByOrigin
         if case .shared = zones { scope.missingKernelFeatures = ["CONFIG_NF_CONNTRACK_ZONES"] }
         if case .noTable(let modules) = zones {
             scope.missingKernelFeatures = modules
             portsWithoutZone = [.host(fabric.localHost)]
             return
         }
-        addEntryHosts(fabric)
         let ports = bound.compactMap(fabric.port).filter(fabric.isTrackable).map { fabric.ports[Int($0.value)] }
             .filter { $0.attachment == .local }
         // A contested zone goes to a port in a security group, then to the oldest.
@@ -77,7 +81,9 @@ extension TrackingScope {
             tags.formUnion(Set(zones.keys).union(old.zones.keys).filter { zones[$0] != old.zones[$0] })
         }
         if (isAllowed, hasRecords) != (old.isAllowed, old.hasRecords) { tags.formUnion(localPorts()) }
-        if (hasRecords, hasMirrors, entryHosts) != (old.hasRecords, old.hasMirrors, old.entryHosts) {
+        if (hasRecords, hasMirrors, entryHosts, hostsByOrigin) != (
+            old.hasRecords, old.hasMirrors, old.entryHosts, old.hostsByOrigin
+        ) {
             tags.insert(Self.tag)
         }
         return tags

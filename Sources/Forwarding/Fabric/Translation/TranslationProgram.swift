@@ -236,6 +236,8 @@ extension TranslationTarget {
 extension TranslationView {
     static let portsPerTarget = 64
 
+    package func vipEntry(_ family: AddressFamily) -> IPAddress { Transit.address(Int(vipEntryNumber), family) }
+
     /// Entry of a floating address.
     package func floating(_ address: IPAddress) -> FloatingRecord? {
         let low = (0..<floatingCount).partitionPoint { floatingByAddress[$0].address < address }

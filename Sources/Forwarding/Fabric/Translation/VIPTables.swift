@@ -10,6 +10,8 @@ package struct VIPRecord: Sendable {
     package var pool: Int32
     package var externalPool: Int32
     package var clients: [Prefix]
+    /// The hosts that publish it. Empty: all; `nil`: none.
+    package var hosts: Set<String>?
 }
 
 /// The endpoints of one router's VIP objects.
@@ -43,7 +45,8 @@ package struct VIPTables: Sendable {
             }
             let record = VIPRecord(
                 path: path, port: vip.port, pool: poolIndex(vip.poolPath),
-                externalPool: poolIndex(vip.externalPoolPath), clients: vip.clients)
+                externalPool: poolIndex(vip.externalPoolPath), clients: vip.clients,
+                hosts: vip.isPublished ? vip.hosts : nil)
             let index = indexOfPath[path] ?? free.popLast() ?? Int32(records.count)
             if Int(index) == records.count { records.append(record) } else { records[Int(index)] = record }
             indexOfPath[path] = index
@@ -73,6 +76,32 @@ extension VIP {
             poolPaths.flatMap { topology.pools[$0]?.members ?? [] }.map {
                 EndpointRecord(address: $0.address, ipProtocol: transport.number, port: $0.port ?? port, vip: index)
             })
+    }
+}
+
+extension Fabric {
+    /// The NAT of a port's router.
+    package func translation(at index: PortIndex) -> UnsafePointer<TranslationView>? {
+        let port = ports[Int(index.value)]
+        guard port.isRouter, case let router = routers[Int(port.device)], router.translation >= 0 else { return nil }
+        return tables.policy.translations[Int(router.translation)]
+    }
+
+    /// The VIP object at a request's destination.
+    package func vip(of request: ConnectionTuple, _ view: UnsafePointer<TranslationView>) -> VIPRecord? {
+        view.pointee.vips.find(request.destination, request.destinationPort, request.ipProtocol).vip.map {
+            tables.policy.vips.records[Int($0)]
+        }
+    }
+
+    /// Whether a host has sent a request to a published VIP's own address.
+    package func isExternal(_ request: ConnectionTuple, at port: PortIndex) -> Bool {
+        ports[Int(port.value)].isOutside && translation(at: port).flatMap { vip(of: request, $0) }?.hosts != nil
+    }
+
+    /// Whether a host has sent a request to a published port or VIP. The server's entry then names that host.
+    package func isPublished(_ request: ConnectionTuple, at port: PortIndex) -> Bool {
+        ports[Int(port.value)].isOutside && (Transit.isEntry(request.destination) || isExternal(request, at: port))
     }
 }
 

@@ -98,6 +98,8 @@ public struct ConnectionLife: Sendable {
     /// Whether another host reported the last packet. Reports are rare, so this host holds the connection a quarter longer.
     package var isReportedByOtherHost = false
     var isDNS = false
+    /// See ``TranslationUse/isExternal``.
+    package var isExternal = false
     /// Whether it is in ``TableDigest/fading``.
     var isFading = false
     /// Time of the last packet, nanoseconds of the caller's clock.
@@ -172,13 +174,15 @@ public struct ConnectionLife: Sendable {
     /// - 1 and 3: FIN and RST of the other side,
     /// - 4: a packet went to the initiator,
     /// - 5: the client has yet to complete the TCP handshake,
-    /// - 6: no datagram was let through.
+    /// - 6: no datagram was let through,
+    /// - 7: the client is external.
     ///
-    /// Earlier versions neither send nor read bits 5 and 6: for them, and in their rows, an answered connection is open.
+    /// Earlier versions neither send nor read bits 5 to 7: for them, and in their rows, an answered connection is open.
     package var milestones: UInt8 {
         let ends = flags.forward & ConnectionFlags.ends | (flags.back & ConnectionFlags.ends) << 1
+        let origin: UInt8 = isExternal ? 0x80 : 0
         let isPending = ipProtocol == IPProtocol.tcp && !isConfirmed
-        return ends | (isAnswered ? 0x10 : 0) | (isPending ? 0x20 : 0) | (isBlocked ? 0x40 : 0)
+        return ends | (isAnswered ? 0x10 : 0) | (isPending ? 0x20 : 0) | (isBlocked ? 0x40 : 0) | origin
     }
 
     private static func forwardFlags(_ milestones: UInt8) -> UInt8 {
@@ -191,6 +195,7 @@ public struct ConnectionLife: Sendable {
         (ipProtocol, isDNS) = (tuple.ipProtocol, tuple.destinationPort == DNSQuery.port)
         flags = (Self.forwardFlags(milestones), milestones >> 1 & ConnectionFlags.ends)
         isAnswered = milestones & 0x10 != 0
+        isExternal = milestones & 0x80 != 0
         isReportedByOtherHost = true
         (self.used, created, lastNotified, replicatedUse) = (used, used, used, used)
     }

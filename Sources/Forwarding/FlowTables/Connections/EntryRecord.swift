@@ -24,6 +24,8 @@ package struct EntryRecord: Equatable, Sendable {
         package static let serverOwnsAddress = Self(rawValue: 2)
         /// A UDP session that has its record before it has proved to be a stream. A full table may evict it.
         package static let singleExchange = Self(rawValue: 4)
+        /// See ``TranslationUse/isExternal``.
+        package static let external = Self(rawValue: 8)
     }
 
     /// The tuple of requests after the entry's NAT.
@@ -62,6 +64,8 @@ package struct EntryRecord: Equatable, Sendable {
 
 /// The rows that the devices on a connection's path would keep. Each tuple is stored by its difference from the one before.
 package struct PackedPath: Equatable, Sendable {
+    private enum Kind: UInt8 { case connection, translation, externalTranslation }
+
     package private(set) var bytes: [UInt8]
 
     /// - Parameter first: the tuple that the connection begins with.
@@ -71,10 +75,10 @@ package struct PackedPath: Equatable, Sendable {
             out.number(row.zone.bits)
             out.tuple(row.tuple, after: exchange(&last, with: row.tuple))
             if case .translation(let use) = row {
-                out.flag(true)
+                out.number((use.isExternal ? Kind.externalTranslation : .translation).rawValue)
                 out.tuple(use.reply.reversed, after: exchange(&last, with: use.reply.reversed))
             } else {
-                out.flag(false)
+                out.number(Kind.connection.rawValue)
             }
         }
         bytes = out.finish()
@@ -95,10 +99,12 @@ package struct PackedPath: Equatable, Sendable {
         let zone = Tag(bits: try reader.number())
         let original = try reader.tuple(after: last)
         last = original
-        guard try reader.flag() else { return .connection(original, zone: zone) }
+        guard let kind = Kind(rawValue: try reader.number()) else { throw MalformedBytes("a row of an unknown kind") }
+        if kind == .connection { return .connection(original, zone: zone) }
         last = try reader.tuple(after: original)
-        return .translation(
-            TranslationUse(zone: zone, original: original, reply: last.reversed, isNew: false, isReturn: false))
+        var use = TranslationUse(zone: zone, original: original, reply: last.reversed, isNew: false, isReturn: false)
+        use.isExternal = kind == .externalTranslation
+        return .translation(use)
     }
 }
 

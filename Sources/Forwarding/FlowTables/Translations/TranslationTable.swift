@@ -71,9 +71,14 @@ package struct TranslationTable: ~Copyable {
         } else {
             return nil
         }
-        return TranslationMatch(
+        var match = TranslationMatch(
             original: slot.pointee.original, reply: slot.pointee.reply, side: side,
             isEnding: slot.pointee.life.isOver(for: 0x02))
+        if slot.pointee.life.isExternal {
+            match.isExternal = true
+            if slot.pointee.stamp.origin != records.stamps.origin { match.remoteEdge = slot.pointee.stamp.origin }
+        }
+        return match
     }
 
     /// The record of a connection, found by either of its tuples.
@@ -106,9 +111,12 @@ package struct TranslationTable: ~Copyable {
     ///   - displaces: see ``TranslationUse/isFromDatapath``.
     package mutating func note(
         _ original: ConnectionTuple, _ reply: ConnectionTuple, zone: Tag, isReturn: Bool, flags: UInt16 = 0,
-        owner: ConnectionOwner? = nil, displaces: Bool = false, now: UInt64
+        owner: ConnectionOwner? = nil, displaces: Bool = false, isExternal: Bool = false, changesEdge: Bool = false,
+        now: UInt64
     ) -> NoteOutcome {
         let flags = UInt8(truncatingIfNeeded: flags)
+        var newLife = ConnectionLife(original, flags, now)
+        newLife.isExternal = isExternal
         let (first, second) = (hash(original, zone), hash(reply, zone))
         var before = RowStamp.none
         if let slot = slot(first) {
@@ -118,14 +126,19 @@ package struct TranslationTable: ~Copyable {
                 records.last = Int32(truncatingIfNeeded: index[first] ?? 0)
                 if isOver || slot.pointee.life.isOver(for: flags) {
                     guard bringBack(slot, owner, now) else { return .refused }
-                    slot.pointee.life = ConnectionLife(original, flags, now)
+                    slot.pointee.life = newLife
                     slot.pointee.stamp = records.stamps.next(after: slot.pointee.stamp, now: now)
                     records.digest.add(slot.pointee, now)
                     return .new
                 }
                 if slot.pointee.pool >= 0 { mappings.keep(records.last, slot.pointee) }
                 if !isReturn, records.renew(slot, for: flags, now: now) { return .new }
-                return .known(isDue: records.keepAlive(slot, flags, isReturn: isReturn, now: now))
+                let isDue = records.keepAlive(slot, flags, isReturn: isReturn, now: now)
+                guard changesEdge else { return .known(isDue: isDue) }
+                records.digest.remove(slot.pointee, now)
+                slot.pointee.stamp = records.stamps.next(after: slot.pointee.stamp, isBeginning: false, now: now)
+                records.digest.add(slot.pointee, now)
+                return .new
             }
             // A connection that a changed rule translates differently begins again. A live connection of others stays.
             guard slot.pointee.original == original || isOver else { return .conflict }
@@ -140,7 +153,7 @@ package struct TranslationTable: ~Copyable {
         guard let place = records.admit(owner, total: count + reserved) else { return .refused }
         insert(
             Record(
-                zone: zone, original: original, reply: reply, life: ConnectionLife(original, flags, now),
+                zone: zone, original: original, reply: reply, life: newLife,
                 stamp: records.stamps.next(after: before, now: now), owner: place, pool: -1), first, second, now)
         return .new
     }
@@ -199,7 +212,8 @@ package struct TranslationTable: ~Copyable {
                     || slot.pointee.life.givesWay(to: life, stamp, from: slot.pointee.stamp) == true
             else { return [] }
             let isOver =
-                isOver(slot, now) || stamp != slot.pointee.stamp && original.ipProtocol == IPProtocol.tcp
+                isOver(slot, now)
+                || stamp != slot.pointee.stamp && (original.ipProtocol == IPProtocol.tcp || life.isExternal)
             guard bringBack(slot, nil, now) else { return nil }
             if stamp == slot.pointee.stamp {
                 records.isLastDue = slot.pointee.life.merge(milestones, used: used)

@@ -19,6 +19,10 @@ package struct TranslationUse: Sendable, Hashable {
     package var isFirstDirect = false
     /// Whether a datapath translates this way already. The row then replaces any other with the same reply tuple.
     package var isFromDatapath = false
+    /// Whether the client is beyond a host, and uses a VIP's own address. Any host can carry such a connection.
+    package var isExternal = false
+    /// Whether its requests have moved to this host, so that its replies must follow.
+    package var changesEdge = false
 
     /// Whether requests go to another address or port than they were sent to.
     package var isRedirected: Bool {
@@ -114,6 +118,10 @@ public struct TranslationMatch: Sendable, Hashable {
     public var side: Side
     /// Whether a side has sent FIN or RST. A SYN then begins another connection.
     public var isEnding: Bool
+    /// See ``TranslationUse/isExternal``.
+    public var isExternal = false
+    /// The ``RowStamp/origin`` of an external connection's row, unless that is this host. Its requests came in there last.
+    public var remoteEdge: UInt16?
 
     public init(
         original: ConnectionTuple, reply: ConnectionTuple, side: Side, isEnding: Bool = false

@@ -21,7 +21,7 @@ package struct VIPClaim: Sendable, Equatable {
 
 /// Decides which addresses a host announces, from the claims of the live hosts. It needs no Raft leader.
 ///
-/// All hosts with the best rank announce an address by BGP. On a LAN one of them holds it. A move breaks open connections, so
+/// All hosts with the best rank announce an address by BGP. On a LAN one of them holds it. A move delays open connections, so
 /// the holder keeps the address until a better host has taken it. Rendezvous hashing spreads free addresses.
 package struct VIPElection: Sendable {
     /// All that a decision depends on besides the time.

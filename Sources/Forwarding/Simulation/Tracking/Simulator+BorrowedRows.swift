@@ -32,8 +32,10 @@ extension Simulator {
     private mutating func borrowedTranslation(_ tuple: ConnectionTuple, _ zone: Tag) -> TranslationMatch? {
         for case .translation(let use) in borrowed
         where use.zone == zone && (use.original == tuple || use.reply == tuple) {
-            return TranslationMatch(
+            var match = TranslationMatch(
                 original: use.original, reply: use.reply, side: use.original == tuple ? .original : .reply)
+            match.isExternal = use.isExternal
+            return match
         }
         return nil
     }

@@ -114,7 +114,9 @@ extension Simulator {
         guard isKnownConnection, verdict.translations.contains(where: \.isReturn), let back = soleDelivery,
             verdict.outputs[0].destination == .local(back.port)
         else { return nil }
-        return (back.port, back.key.reply)
+        var sent = back.key.reply
+        if sent.etherDestination == Transit.replyMAC { sent.etherDestination = Transit.mac }
+        return (back.port, sent)
     }
 
     /// The same for a row, judging by the route of its replies. Rows then decide that request.

@@ -8,6 +8,9 @@ import Wire
 extension Simulator {
     /// Whether the last simulated opening is translated, and shares a tuple with a connection that another port owns.
     mutating func meetsMovedConnection(at port: PortIndex) -> Bool {
+        if isExternalDatagram, let use = verdict.translations.first {
+            return state.owner(of: use.original, in: use.zone).map { $0 != fabric.trackingID(of: port) } == true
+        }
         for use in verdict.translations {
             if hasOtherOwner(use.original, in: use.zone, than: port) { return true }
             if hasOtherOwner(use.reply, in: use.zone, than: port) { return true }
@@ -23,6 +26,11 @@ extension Simulator {
         return routers.first { hasOtherOwner(reply, in: $0, than: port) }
     }
 
+    /// Only the records can tell whether such a packet begins a session, or has moved here from another host.
+    private var isExternalDatagram: Bool {
+        mutating get { original.ipProtocol == IPProtocol.udp && verdict.translations.first?.isExternal == true }
+    }
+
     private func hasOtherOwner(_ tuple: ConnectionTuple, in router: Tag, than port: PortIndex) -> Bool {
         // Each host's published ports are a frontend of their own, which the server's zone arbitrates.
         guard !fabric.ports[Int(port.value)].isOutside, let owner = state.owner(of: tuple, in: router) else {
@@ -35,7 +43,8 @@ extension Simulator {
     /// Otherwise narrows the verdict to a prefix of clients that have none.
     mutating func hasClientMoved(to port: PortIndex) -> Bool {
         let client = original.ipSource
-        guard let router = verdict.translations.first?.zone, !portRecords[Int(port.value)].isOutside, !has(client, port)
+        guard let router = verdict.translations.first?.zone,
+            !portRecords[Int(port.value)].isOutside || isExternalDatagram, !has(client, port)
         else { return false }
         for length in Tag.clientPrefixLengths(client.family) {
             let clients = Tag.clients(around: client, length: length, of: router)

@@ -121,9 +121,11 @@ extension Simulator {
                 return refuse(.notCaughtUp)
             }
         }
+        let isExternal = match.label.isClient && isExternalReply(at: port)
+        if isExternal { vouchForReply() }
         emit(.local(port))
         if let copies { add(copies) }
-        verdict.tracking = Tracking(isPermanent: !isShared && copies == nil && match.label.isClient)
+        verdict.tracking = Tracking(isPermanent: !isShared && !isExternal && copies == nil && match.label.isClient)
     }
 
     /// A client may use one source port toward two owners, such as two hosts' published ports. Only the server's zone can notice

@@ -269,9 +269,9 @@ extension Simulator {
         }
     }
 
-    /// Whether the last simulated request came in at an entry address.
+    /// Whether the last simulated request came in at a published port or VIP.
     mutating func isPublished(from port: PortIndex) -> Bool {
-        portRecords[Int(port.value)].isOutside && Transit.isEntry(original.ipDestination)
+        fabric.isPublished(original.tuple, at: port)
     }
 
     package func has(_ address: IPAddress, _ index: PortIndex) -> Bool { fabric.has(address, index, state) }

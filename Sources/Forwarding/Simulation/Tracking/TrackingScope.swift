@@ -29,6 +29,8 @@ package struct TrackingScope: Sendable, Equatable {
     package var ownEntryNumber: UInt16 = 0
     /// By the source address of their tunnel packets.
     package var entryHosts: [IPAddress: EntryHost] = [:]
+    /// The other hosts' names by their ``RowStamp/origin``.
+    package var hostsByOrigin: [UInt16: String] = [:]
 
     package static let tag = Tag(bits: 0x7ac4_0000_0000_003b)
 
@@ -80,6 +82,7 @@ package enum TrackingObstacle: String, Sendable {
     case earlierPacket = "an earlier packet needed that, such as a fragment"
     case otherTarget = "its server has changed"
     case otherOwner = "a connection with the same ports came in by another port"
+    case lostEdge = "the host where it came in has failed"
     case severalTranslations = "more than one router applies NAT to it"
     case asymmetric = "its replies take another path, or meet other stateful rules"
     case undelivered = "it isn't delivered to exactly one port"

@@ -29,10 +29,15 @@ extension Simulator {
     mutating func routePublished(asked: IPAddress, _ index: Int32, root: Int32, _ view: UnsafePointer<TranslationView>)
         -> IPAddress?
     {
-        if let entry = entryOfReply {
+        if let host = assumed?.entryHost, host != 0, hasLostEdge(host) {
+            _ = obstruct(.lostEdge)
+            return nil
+        }
+        if let entry = translating.externalReply.flatMap({ edge(of: $0, view) }) ?? entryOfReply {
             published = PublishedClient(address: key.ipDestination, transit: entry, isReply: true)
             return entry
         }
+        let asked = translating.isExternal ? view.pointee.vipEntry(asked.family) : asked
         guard Transit.isEntry(asked) else { return key.ipDestination }
         guard portRecords[Int(index)].isOutside, key.ipDestination != asked else {
             drop(.noTranslation, at: index)

@@ -105,8 +105,9 @@ extension Simulator {
         {
             // The host would drop a packet that comes back with its own address as the source.
             request = masquerade(tuple, .translation, place, toward: next)
-        } else if published?.needsSourceNAT == true, Transit.isEntry(original.destination) {
-            return hideClient(original, tuple, place)
+        } else if published?.needsSourceNAT == true, translating.isExternal || Transit.isEntry(original.destination) {
+            let entry = translating.isExternal ? view.pointee.vipEntry(tuple.family) : original.destination
+            return hideClient(original, tuple, behind: entry, place)
         } else {
             request = nil
         }
@@ -136,12 +137,14 @@ extension Simulator {
     }
 
     /// Replaces a published port's client by the entry address. Only this host uses that address, so its ports need no blocks.
-    private mutating func hideClient(_ original: ConnectionTuple, _ tuple: ConnectionTuple, _ place: FilterContext)
+    private mutating func hideClient(
+        _ original: ConnectionTuple, _ tuple: ConnectionTuple, behind entry: IPAddress, _ place: FilterContext
+    )
         -> Bool
     {
         if assumed != nil { return obstruct(.sourceNAT) }
         var hidden = tuple
-        hidden.source = original.destination
+        hidden.source = entry
         guard let port = freeSourcePort(for: hidden, of: original, place) else {
             return refuse(lacking: .serverPorts, place)
         }

@@ -29,6 +29,10 @@ struct TranslationProgress {
     /// Source that an ICMP error leaves with, and the tuple that it quotes.
     var errorSource: IPAddress?
     var errorQuote: ConnectionTuple?
+    /// Whether a host has sent the packet to a published VIP's own address.
+    var isExternal = false
+    /// The connection of such a client, if the packet is a reply or an ICMP error for it.
+    var externalReply: TranslationMatch?
 }
 
 /// Translation in routers: destinations as packets arrive, sources as they leave. In between, packets have the real addresses of
@@ -240,6 +244,11 @@ extension Simulator {
 
     /// Gives the packet the destination that its connection has.
     mutating func apply(_ match: TranslationMatch, _ place: FilterContext) -> Bool {
+        if match.isExternal, match.side == .reply { translating.externalReply = match }
+        // A workload must not speak for an external client.
+        if match.isExternal, match.side == .original, !portRecords[Int(place.inPort)].isOutside {
+            return refuse(.foreignSource, place)
+        }
         switch match.side {
         case .original:
             setDestination(match.reply.source, port: match.reply.sourcePort)
@@ -362,8 +371,14 @@ extension Simulator {
             zone: place.device, original: original, reply: reply, isNew: isNew, isReturn: isReturn)
         if isNew {
             use.balance = translating.balance
+            use.isExternal = translating.isExternal
             use.isFirstDirect =
                 translating.isDirect && !state.hasDirect(to: original.destination, zone: place.device)
+        } else if translating.match?.isExternal == true {
+            use.isExternal = true
+            use.changesEdge = !isReturn && translating.match?.remoteEdge != nil
+            // Without a flow here, the node sees when requests come back.
+            if use.changesEdge { verdict.isCacheable = false }
         }
         verdict.translations.append(use)
     }

@@ -40,6 +40,7 @@ extension Simulator {
             setDestination(match.original.source, port: nil)
             set(quoted: real)
             translating.errorQuote = match.original
+            if match.isExternal { translating.externalReply = match }
             if match.reply.source != match.original.destination { translating.errorSource = match.original.destination }
         case .original:
             setDestination(match.reply.source, port: nil)

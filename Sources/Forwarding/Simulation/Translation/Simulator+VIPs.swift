@@ -28,17 +28,19 @@ extension Simulator {
         let (index, range) = view.pointee.vips.find(address, key.destinationPort, key.ipProtocol)
         guard readPort(key.destinationPort, isSource: false, in: range), let index else { return .none }
         let vip = fabric.tables.policy.vips.records[Int(index)]
+        translating.isExternal = !isEntry && vip.hosts != nil && portRecords[Int(place.inPort)].isOutside
+        let isPublished = isEntry || translating.isExternal
         if isTracing {
             noteDevice(
                 "vip", vip.path,
-                "\(IPProtocol.name(of: key.ipProtocol)) port \(vip.port)" + (isEntry ? ", published" : ""))
+                "\(IPProtocol.name(of: key.ipProtocol)) port \(vip.port)" + (isPublished ? ", published" : ""))
         }
         guard vip.clients.isEmpty || vip.clients.contains(where: { readSource(in: $0) }) else {
             if isTracing { noteDevice("vip", vip.path, "\(key.ipSource) isn't an allowed client") }
             drop(.clientNotAllowed, at: place.inPort)
             return .refused
         }
-        let isExternal = isEntry && vip.externalPool != vip.pool && !readSource(in: Transit.network(address.family))
+        let isExternal = isPublished && vip.externalPool != vip.pool && !readSource(in: Transit.network(address.family))
         let pool = isExternal ? vip.externalPool : vip.pool
         if let tag = fabric.tables.policy.pool(pool, address.family)?.tag { depend(on: tag) }
         return .pool(TargetRecord(pool: pool, at: key.ipDestination, portOffset: vip.port &- key.destinationPort))
@@ -62,7 +64,7 @@ extension Simulator {
     }
 
     @inline(never)
-    private mutating func readAddress(isSource: Bool, in endpoints: EndpointView, of router: Tag) -> Bool {
+    mutating func readAddress(isSource: Bool, in endpoints: EndpointView, of router: Tag) -> Bool {
         let address = isSource ? key.ipSource : key.ipDestination
         let found = endpoints.holds(address)
         let bits = rounded(found.bits, address.family.width)

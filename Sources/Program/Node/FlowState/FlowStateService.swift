@@ -83,18 +83,12 @@ final class FlowStateService: NodeService, ReplicationSource {
         // Read the wall clock only once, so that stamps don't depend on later changes of it.
         agent.state.set(
             RowStamps(
-                origin: FlowStateService.number(of: own), offset: UInt64(max(0, wallSeconds())) * 1_000_000_000 &- now))
+                origin: own.stampOrigin, offset: UInt64(max(0, wallSeconds())) * 1_000_000_000 &- now))
         replication = FlowReplication(
             agent.state, over: stream, onNews: { agent.stateChanged($0) },
             onUnknown: { agent.stateUnknown($0) },
             onCompare: { [onGap] in onGap.closure?($0) },
             onPending: { [port] in port.wake() })
-    }
-
-    /// Number of a node in stamps. If two nodes share one, reports count their rows together, and the order of rows that both create in
-    /// the same millisecond is undefined.
-    private static func number(of peer: PeerID) -> UInt16 {
-        UInt16(truncatingIfNeeded: mix(peer.value, 0x9e37_79b9_7f4a_7c15))
     }
 
     /// Restores the flow state of an earlier run from the journal, and starts to write the journal.
@@ -374,5 +368,5 @@ final class FlowStateService: NodeService, ReplicationSource {
     }
     var journalStatus: JournalStatus? { journal.withLock { $0 }?.status }
     func hasSecret(_ fingerprint: String) -> Bool { keys[fingerprint] != nil }
-    func origin(of peer: PeerID) -> UInt16 { Self.number(of: peer) }
+    func origin(of peer: PeerID) -> UInt16 { peer.stampOrigin }
 }

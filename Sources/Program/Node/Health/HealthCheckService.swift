@@ -75,7 +75,7 @@ final class HealthCheckService: NodeService {
                         || replica.alarms.isRaised(.pool)
                 else { return }
                 // Each pass reads all frontends.
-                pass.period = .seconds(1 + topology.vips.count / 2000)
+                pass.period = .seconds(1 + topology.routers.keys.map(topology.vips.count(of:)).reduce(0, +) / 2000)
                 replica.alarms.set(.pool, try await worker.run { [agent] in agent.frontendAlarms(topology) })
             }.with(initialDelay: .seconds(1)),
         ]

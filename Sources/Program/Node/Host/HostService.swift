@@ -209,9 +209,10 @@ final class HostService: NodeService {
             let known = progress.desired.flatMap {
                 ($0.revision, $0.format) == (topology.revision, format) ? $0.value : nil
             }
-            let desired =
+            var desired =
                 known
                 ?? DesiredHostState(topology, host: agent.host, hasEntryAddresses: format >= TunnelKeys.trackingFormat)
+            desired.sharesVIPConnections = format >= TunnelKeys.recordsFormat
             progress.desired = (topology.revision, format, desired)
             let areOthersKnown = others.areKnown
             defer { if areOthersKnown { handled.store(topology.revision, ordering: .relaxed) } }
@@ -250,6 +251,7 @@ final class HostService: NodeService {
                 try progress.servers.find(at: desired.contestedPorts)
             } ?? []
         environment.nodePorts = ownPorts
+        environment.needsDNAT = conflicts.withLock { $0.contains(where: \.isOfUntranslatedVIP) }
         environment.listeners.formUnion(environment.nodePorts)
         for path in desired.workloads {
             environment.leases[path] = agent.leases(at: path)

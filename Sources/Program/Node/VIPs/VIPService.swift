@@ -46,6 +46,7 @@ final class VIPService: NodeService {
     /// Both exist only while the cluster has such VIPs.
     private let worker = Mutex<SerialThread?>(nil)
     private let progress = Mutex<Progress?>(nil)
+    private let earlierDaemon: Mutex<Descriptor?>
     /// The last election's claims by host.
     private let announcements = Mutex<[String: [IPAddress: VIPClaim]]>([:])
 
@@ -55,11 +56,14 @@ final class VIPService: NodeService {
     ) {
         (self.replica, self.agent, self.peers, self.host) = (replica, agent, peers, host)
         (self.configuration, exchange) = (configuration, VIPClaimExchange(rpc: rpc))
+        earlierDaemon = Mutex(HostBGPDaemon.holdEarlier(directory: configuration.uplinkFiles))
     }
 
     var controllers: [Controller] {
         [
             Controller("vips", on: [.publishedVIPsChanged]) { [self] pass in
+                // The keeper's own grace covers the first election.
+                earlierDaemon.withLock { $0 = nil }
                 let known = worker.withLock { $0 }
                 if known == nil, agent.topology.vips.announced.isEmpty { return }
                 let thread = try known ?? SerialThread("sel-vips")

@@ -39,7 +39,10 @@ package struct HostProbe: Sendable, Hashable {
     var pair: String { isEgress ? input : output }
     var mark: UInt32 { EgressID(interface: pair)?.mark ?? HostMark.base }
 
+    var isUntranslated: Bool { request == translated }
+
     var summary: String {
+        if isUntranslated { return "announced VIP \(request.destination) on \(input)" }
         let family = request.family == .ipv4 ? "IPv4" : "IPv6"
         return isEgress
             ? "\(family) egress via \(output)" : "published port \(request.destinationPort) on \(input) (\(family))"
@@ -52,4 +55,5 @@ package struct HostConflict: Sendable, Equatable {
     package var table: String?
     package var cause: String
     package var remedy: String
+    package var isOfUntranslatedVIP = false
 }

@@ -43,8 +43,14 @@ package struct HostVerifier: Sendable {
         while let socket, let probe = schedule.next(hasTime: monotonicNanoseconds() < end) {
             let sender = try open ?? ProbeSender(link: link.index, socket: socket.descriptor)
             open = sender
-            let conflict = try test(probe, isReply: false, sender, state) ?? test(probe, isReply: true, sender, state)
-            schedule.record(conflict, of: probe) { $0.table == $1.table && $0.remedy == $1.remedy }
+            var conflict = try test(probe, isReply: false, sender, state) ?? test(probe, isReply: true, sender, state)
+            if probe.isUntranslated, conflict?.table != nil {
+                conflict?.isOfUntranslatedVIP = true
+                conflict?.cause += "; so the host falls back to DNAT, and connections break when the VIP moves"
+            }
+            schedule.record(conflict, of: probe) {
+                $0.table == $1.table && $0.remedy == $1.remedy && $0.isOfUntranslatedVIP == $1.isOfUntranslatedVIP
+            }
         }
         return schedule.failures
     }

@@ -20,6 +20,8 @@ struct ProbeFailure {
     /// The links by which the packet may leave.
     func expectedLinks() throws -> [Int32] {
         if isInbound { return state.link(probe.pair).map { [$0.index] } ?? [] }
+        // No interface has a VIP's address.
+        if probe.isUntranslated { return try RouteNetlink().route(to: destination)?.links ?? [] }
         return try RouteNetlink().route(
             to: destination, from: isReply ? probe.request.destination : probe.translated.source)?.links ?? []
     }
@@ -39,6 +41,14 @@ struct ProbeFailure {
             commands = ["firewall-cmd --permanent --zone=trusted --add-interface=\(links)", "firewall-cmd --reload"]
             if rule?.contains("fib saddr") == true {
                 commands[0] = "sed -i 's/^IPv6_rpfilter=.*/IPv6_rpfilter=loose/' /etc/firewalld/firewalld.conf"
+            } else if isInbound, probe.isUntranslated {
+                let settings = ["--add-ingress-zone=ANY", "--add-egress-zone=selvage", "--set-target=ACCEPT"]
+                commands[0] =
+                    ([
+                        "--new-zone=selvage", "--zone=selvage --set-target=ACCEPT",
+                        "--zone=selvage --change-interface=\(links)", "--new-policy=to-selvage",
+                    ] + settings.map { "--policy=to-selvage \($0)" })
+                    .map { "firewall-cmd --permanent \($0)" }.joined(separator: "; ")
             } else if isInbound, !isReply {
                 program = "firewalld with StrictForwardPorts"
                 commands[0] = "sed -i 's/^StrictForwardPorts=.*/StrictForwardPorts=no/' /etc/firewalld/firewalld.conf"

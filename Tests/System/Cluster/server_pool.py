@@ -1,0 +1,81 @@
+"""Three hosts, a pool of two servers on n3, and connections whose both ends a test controls."""
+
+import select
+import socket
+from dataclasses import dataclass
+from itertools import count, product
+
+from cluster import SLOWNESS
+from harness.waiting import wait_until
+from lan import socket_at
+from shop import TCP, UDP, VM, both, tenant
+
+PORT = 9000
+FAMILIES = {4: socket.AF_INET, 6: socket.AF_INET6}
+
+
+@dataclass
+class Connection:
+    client: socket.socket
+    server: socket.socket
+    # The client's address as the server sees it.
+    seen: tuple
+
+    def request(self):
+        self.client.send(b"?")
+        data, sender = self.server.recvfrom(9)
+        assert data == b"?" and sender in (None, self.seen)
+
+    def reply(self):
+        self.server.sendto(b"!", self.seen)
+        assert self.client.recv(9) == b"!"
+
+
+def exchange(connections):
+    for connection in connections:
+        connection.request()
+        connection.reply()
+
+
+class ServerPool:
+    """A subclass sets `client`, and applies the tenant `shop`."""
+
+    def __init__(self, lan):
+        lan.build(3)
+        self.lan, self.servers = lan, [VM(lan, f"server{n}", "n3", 2, 10 + n, security="web") for n in (1, 2)]
+        self.source_ports = count(20_000)
+        self.shop = tenant(self.servers)
+        self.shop["securityGroups"]["web"]["in"] += both(port=PORT)
+        self.listeners = [self.listen(server.place, *key) for server in self.servers for key in product(FAMILIES, (TCP, UDP))]
+
+    def listen(self, place, family, protocol):
+        listener = socket_at(place, FAMILIES[family], protocol)
+        if family == 6:
+            listener.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
+        listener.settimeout(10 * SLOWNESS)
+        listener.bind(("", PORT))
+        if protocol == TCP:
+            listener.listen()
+        return listener
+
+    def connect(self, destination, protocol, source_port=None):
+        client = socket_at(self.client, FAMILIES[6 if ":" in destination else 4], protocol)
+        client.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        client.settimeout(10 * SLOWNESS)
+        client.bind(("", source_port or next(self.source_ports)))
+        client.connect((destination, PORT))
+        if protocol == UDP:
+            client.send(b"?")
+        (listener,), _, _ = select.select(self.listeners, [], [], 10 * SLOWNESS)
+        server, seen = listener.accept() if protocol == TCP else (listener, listener.recvfrom(9)[1])
+        server.settimeout(10 * SLOWNESS)
+        connection = Connection(client, server, seen)
+        connection.reply()
+        return connection
+
+    def await_replication(self, connections):
+        def are_replicated():
+            listed = self.lan.ask("n2", "state", "--host", "n2", "-o", "wide")
+            return all(f":{connection.client.getsockname()[1]} " in listed for connection in connections)
+
+        wait_until(are_replicated, "the connections' records on n2", 20 * SLOWNESS, pause=0.2)
