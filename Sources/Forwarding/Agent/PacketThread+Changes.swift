@@ -276,7 +276,9 @@ extension PacketThread {
                     thread.remove(id)
                     continue
                 }
+                let hasEnd = old.statistics.tcpFlags & (TCPFlags.fin | TCPFlags.rst) != 0
                 if awaitsOtherTables(old) {
+                    if hasEnd { endedInherited.insert(id) }
                     undecided[Self.catchUpTag, default: []].append(old)
                     continue
                 }
@@ -298,7 +300,6 @@ extension PacketThread {
                         install(decision, thread)
                         startCounting(id, at: old.statistics)
                         // A FIN in its counters doesn't belong to a connection that has begun since its last packet.
-                        let hasEnd = old.statistics.tcpFlags & (TCPFlags.fin | TCPFlags.rst) != 0
                         if isKnown { stateful[id]?.made = hasEnd ? old.statistics.usedNanoseconds : inheritedAt }
                         continue
                     }
@@ -320,6 +321,7 @@ extension PacketThread {
         guard !undecided.isEmpty, isCaughtUp || hasNewEnding,
             var waited = undecided.removeValue(forKey: Self.catchUpTag)
         else { return }
+        endedInherited = []
         if hasNewEnding {
             // Only the missing row could tell which workload the replies to SNAT go to.
             waited.removeAll { flow in

@@ -95,6 +95,8 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
     var inheritedAt: UInt64 = 0
     /// The ``StateTable/latestEnding`` that inherited flows were checked against.
     var reviewedEnding: UInt64 = 0
+    /// Inherited flows that wait for other hosts' tables, and have counted a FIN or a reset.
+    var endedInherited: Set<FlowID> = []
     /// Packets that wait for state of another host.
     var stateQueryQueue = StateQueryQueue()
     /// Packets for ports that may be moving to this host.
@@ -303,7 +305,13 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
         guard simulator.verdict.isCacheable, simulator.verdict.wait == nil, !simulator.verdict.beginsConnection else {
             return
         }
-        install(decision(for: key), thread)
+        let decision = decision(for: key)
+        // Installing a flow over an inherited one would keep the last connection's FIN in its counters.
+        if !endedInherited.isEmpty, endedInherited.remove(decision.flow.id) != nil, flows.find(decision.flow.id) == nil
+        {
+            thread.remove(decision.flow.id)
+        }
+        install(decision, thread)
     }
 
     /// Notes the flow of the last simulation, with all that it depends on.
