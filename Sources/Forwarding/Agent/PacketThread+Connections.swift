@@ -40,7 +40,8 @@ struct StatefulFlow {
     }
 
     private func isOutdated(_ life: ConnectionLife?) -> Bool {
-        guard let life else { return false }
+        // Datagrams have no flags that could mislead, and their flow may be the only evidence of a reply.
+        guard let life, life.ipProtocol == IPProtocol.tcp else { return false }
         return life.created > made || reportedUse > 0 && life.phase == .closed
     }
 

@@ -44,11 +44,12 @@ extension PacketThread {
         }
         reservedLabel = nil
         defer { if !simulator.takenPorts.isEmpty { simulator.takenPorts = [] } }
+        let hasDoubtfulRows = doubtsRows(packet.key, at: port)
         let isMoving = !simulator.verdict.missed.isEmpty && awaitsFormerOwner(packet, at: port, attempt)
         guard isMoving || consultTracker(packet, at: port, attempt, thread) else { return true }
         if !simulator.verdict.missed.isEmpty { refuseIfEnded(packet, at: port, thread) }
-        let need = isMoving ? .handOver : consultOwner(packet, at: port, attempt)
-        let isDoubted = doubtNewTranslations(at: port) || doubtEndingRows(packet.key)
+        let need = isMoving ? .handOver : consultOwner(packet, at: port, attempt, isDoubted: hasDoubtfulRows)
+        let isDoubted = doubtNewTranslations(at: port) || hasDoubtfulRows && doubtsRows(packet.key, at: port)
         // Learn nothing from such a packet yet: it may be part of a connection that another host knows.
         if need != .nothing || isDoubted || picksUp(packet.key) || mayRepeatConnection || answersUnknownSYN(packet.key)
             || lacksState && !simulator.verdict.outputs.isEmpty
@@ -91,8 +92,18 @@ extension PacketThread {
             // A restore can derive the reservations of translations from their rows, but not those of other sessions.
             if reservedLabel != nil { collector?.publish(packet.key.tuple, in: zone, now: now) }
         }
+        // A connection has moved here. Its server may be on this host, and can't wait for the last edge's record.
+        if reservedLabel != nil, !packet.key.isSYN, !simulator.verdict.beginsConnection,
+            let pass = packet.key.trackingPass, epoch.fabric.ports[Int(port.value)].isRouter
+        {
+            collector?.publish(packet.key.tuple, in: pass.zone, now: now)
+        }
         carryOut(packet, at: port, attempt, thread)
         return true
+    }
+
+    private func doubtsRows(_ key: FlowKey, at port: PortIndex) -> Bool {
+        doubtEndingRows(key) || doubtRowsAtNewEdge(key, at: port)
     }
 
     /// Installs the flow of the packet that was simulated last, and sends the packet.

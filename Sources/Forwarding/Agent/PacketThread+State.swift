@@ -35,9 +35,9 @@ extension PacketThread {
             }
         }
         if fabric.hasStandIns, let port = simulator.ingress { fabric.standIns(of: port).forEach(add) }
-        // The client may use the same source port through another gateway, and a datagram's reply may never come.
+        // The client may use the same source port through another gateway before the first reply.
         if let use = simulator.verdict.translations.first, use.isNew, use.keepsSource,
-            use.original.ipProtocol == IPProtocol.udp, let port = simulator.ingress
+            let port = simulator.ingress
         {
             for peer in fabric.failoverPeers(of: port) where fabric.ports[Int(peer.value)].attachment == .remote {
                 add(HostIndex(fabric.ports[Int(peer.value)].host))

@@ -145,12 +145,14 @@ extension PacketThread {
     /// Has the node ask whether other hosts know a connection with the replies of a new one. Returns whether it should.
     ///
     /// A node that has just started lacks rows. And a server's zone can't tell two reservations apart, so it misses a client that
-    /// sends datagrams to two hosts' published ports.
+    /// uses one source port at two hosts' published ports.
     func doubtNewTranslations(at port: PortIndex) -> Bool {
         guard let new = simulator.verdict.translations.first(where: { $0.isNew && $0.keepsSource }) else {
             return false
         }
-        let isPublished = epoch.fabric.ports[Int(port.value)].isOutside && new.original.ipProtocol == IPProtocol.udp
+        let isPublished =
+            epoch.fabric.ports[Int(port.value)].isOutside
+            && (new.original.ipProtocol == IPProtocol.udp || new.isExternal)
         let mayCollide = isPublished && (simulator.verdict.tracking != nil || simulator.isFragmentedDatagram)
         guard !isCaughtUp || mayCollide && doubtBudget.take(now: now) else { return false }
         for use in simulator.verdict.translations where use.isNew && use.keepsSource {

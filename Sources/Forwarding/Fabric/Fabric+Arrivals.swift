@@ -37,6 +37,13 @@ extension Fabric {
         ports.indices.lazy.map { PortIndex(Int32($0)) }.first { trackingID(of: $0) == id }
     }
 
+    /// Whether the servers' entries name a port where connections come in. With NAT, that keeps the edges' source ports apart.
+    /// Without, it only leads replies back.
+    package func isNamedEdge(_ index: PortIndex, hasNAT: Bool) -> Bool {
+        let record = ports[Int(index.value)]
+        return record.isRouter && !record.isOutside && (hasNAT || !failoverPeers(of: index).isEmpty)
+    }
+
     /// The ports that a port's clients fail over to: the others of its Ethernet segment, or its router's other bound ports.
     package func failoverPeers(of index: PortIndex) -> [PortIndex] {
         let record = ports[Int(index.value)]

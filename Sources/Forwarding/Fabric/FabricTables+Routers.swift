@@ -34,7 +34,8 @@ extension FabricTables {
                 let port = ports[Int(index)]
                 return TranslationProgram.RouterPort(
                     index: index, name: portPaths[Int(index)].name,
-                    addresses: Array(addresses[Int(port.addressStart)..<Int(port.addressStart + port.addressCount)]))
+                    addresses: Array(addresses[Int(port.addressStart)..<Int(port.addressStart + port.addressCount)]),
+                    isUplink: port.companion >= 0 && !port.isDaemon)
             })
         addTranslated(router.translation, own, &entries)
         let answered = router.translation.answered

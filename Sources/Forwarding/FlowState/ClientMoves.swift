@@ -66,7 +66,7 @@ package final class ClientMoves: Sendable {
             !Transit.isEntry(key.tuple.destination)
         else { return [] }
         // A SYN never continues a moved connection.
-        if record.traits.contains(.external), key.tuple.ipProtocol == IPProtocol.tcp { return [] }
+        if record.hasNamedEdge, key.tuple.ipProtocol == IPProtocol.tcp { return [] }
         var prefixes: [Tag] = []
         for case .translation(let use) in record.path.rows(after: key.tuple) {
             prefixes += Tag.clientPrefixLengths(key.tuple.family).map {

@@ -105,7 +105,7 @@ extension EntryKey: LearnedKey {
         var label = TrackingLabel(isClient: true, peer: try word() & TrackingLabel.peerMask)
         (label.isDNS, label.target) = (first & 0x80 != 0, try word())
         let claimantAndTraits = try word()
-        let claimant = claimantAndTraits & TrackingLabel.peerMask
+        let claimant = claimantAndTraits & (TrackingLabel.peerMask | TrackingLabel.edgeFlag)
         (label.clientMAC, label.nextHopMAC) = (try mac(), try mac())
         var record = try EntryRecord(
             translated: translated, label: label, phase: phase, lifetimeSeconds: lifetime, server: reader.tag(),

@@ -21,6 +21,10 @@ extension Simulator {
             on:
                 bits < Tag.routeBits(source.family)
                 ? .wideRoutes(router: router.tag) : .routes(router: router.tag, near: source))
+        // The server's entry names the port, which is as good.
+        if assumed != nil, assumed?.role != .reply, port == ingressPort, soleRoute(by: port, among: routes) != nil {
+            return
+        }
         guard let first = routes.first, routes.count > 1, let tuple = wholeTuple() else { return }
         verdict.mask.include(.etherSource)
         var hop = first
@@ -76,7 +80,7 @@ extension Simulator {
     }
 
     /// Whether a route has a gateway and costs the same as another route.
-    private mutating func isEqual(_ index: Int, _ other: Int) -> Bool {
+    mutating func isEqual(_ index: Int, _ other: Int) -> Bool {
         let (route, best) = (fabric.routing.routes[index], fabric.routing.routes[other])
         return route.action == .forward && !route.gateway.isUnspecified && route.weight == best.weight
             && route.sourceLength == best.sourceLength && route.source == best.source

@@ -260,6 +260,7 @@ extension Simulator {
             return unreachable(v4Code: isDirect ? 1 : 0, v6Code: 3, at: index, packet)
         }
         lastRouterPort = index
+        assumed?.lastHop = route.port
         key.ipTTL = ttl - 1
         written.include(.ipTTL)
         setMACs(from: route.port, to: mac)
@@ -346,7 +347,7 @@ extension Simulator {
 
     /// Whether packets sent by a route are likely to arrive. A route by a port of another host is skipped while that host doesn't
     /// answer, as if the port were unplugged.
-    private mutating func isAlive(_ route: RouteRecord) -> Bool {
+    mutating func isAlive(_ route: RouteRecord) -> Bool {
         guard skippedRoutes >= 0, route.port >= 0, portRecords[Int(route.port)].attachment == .remote else {
             return true
         }
@@ -370,6 +371,7 @@ extension Simulator {
     ///
     /// - Parameter isNear: whether routes by ports of this host rank above all others.
     private mutating func share(_ first: Int, _ range: Range<Int>, isNear: Bool) -> Int {
+        if let back = routeToEdge(among: first..<range.upperBound) { return back }
         if let sharingRouter, let noted = notedNextHop(first..<range.upperBound, router: sharingRouter),
             isAlive(fabric.routing.routes[noted])
         {

@@ -36,7 +36,6 @@ extension Topology {
                 found.append("\(router.path): publishes on \(host), which is not a known host")
             }
         }
-        found += routers.values.filter { tenants.contains($0.path.tenant) }.compactMap(floatingIPOnOneUplink)
         found += tenants.flatMap(transitRules)
         found += frontendConflicts(of: tenants).map { "\($0.description(for: tenants)); \(FrontendConflict.remedy)" }
         for pool in tenants.flatMap({ pools.values(of: $0) }) {
@@ -46,18 +45,6 @@ extension Topology {
             }
         }
         return found.sorted().prefix(10).map { "warning: \($0)" }
-    }
-
-    /// A floating IP's SNAT happens at one port, but ECMP spreads outbound connections over all uplinks.
-    private func floatingIPOnOneUplink(of router: Router) -> String? {
-        if router.translation.floating.isEmpty { return nil }
-        let uplinks = Set(ports.ports(of: router.path).filter { $0.uplink != nil }.map(\.path.name))
-        let onUplinks = router.translation.floating.filter { $0.port.map(uplinks.contains) == true }
-        let counts = Dictionary(onUplinks.map { ($0.target, 1) }, uniquingKeysWith: +)
-        return onUplinks.first { counts[$0.target, default: 0] < uplinks.count }.map {
-            "\(router.path): floating IP \($0.address) doesn't apply to connections that leave through other uplinks; "
-                + "put it on a separate router that is linked to this one"
-        }
     }
 
     /// Objects that name the addresses which version 0.4.0 gave the clients of published ports.

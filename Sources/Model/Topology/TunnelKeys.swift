@@ -33,12 +33,14 @@ package enum TunnelKeys {
         case shared = 0x30_0000
         /// A request of a translated connection that rows own.
         case reserved = 0x10_0000
+        /// A request that came in by a router's own port, which its ``EdgeHeader`` names.
+        case edge = 0x70_0000
 
         package static let mask: UInt32 = 0x70_0000
 
         /// Whether the server's zone decides between this request and other owners' connections. With ``sentOn``, it has
         /// returned the request to its sender's host, because the source port is in use.
-        package var isArbitrated: Bool { self == .published || self == .shared || self == .reserved }
+        package var isArbitrated: Bool { self == .published || self == .shared || self == .reserved || self == .edge }
     }
 
     package static func isReturned(_ key: UInt32) -> Bool {

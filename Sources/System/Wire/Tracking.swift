@@ -51,7 +51,22 @@ public struct TrackingLabel: Sendable, Hashable {
     public static let dnsSeconds: UInt32 = 5
 
     /// For a server. A ``peer`` of 0 stands for ``portClaimant``: a commit with it leaves an existing entry's label alone.
-    public var claimant: UInt32 { max(peer, Self.portClaimant) }
+    public var claimant: UInt32 { edge.map(Self.claimant(edge:)) ?? max(peer, Self.portClaimant) }
+
+    /// For a server: the tunnel key of the router port where the connection came in. ``target`` holds it.
+    public var edge: UInt32? { !isClient && peer == Self.edgePeer ? target : nil }
+
+    private static var edgePeer: UInt32 { 2 }
+    /// Marks a ``claimant`` that is the key of an ``edge``.
+    public static var edgeFlag: UInt32 { 1 << 28 }
+    public static func claimant(edge key: UInt32) -> UInt32 { edgeFlag | key }
+
+    /// A server's label.
+    public init(claimant: UInt32) {
+        let isEdge = claimant & Self.edgeFlag != 0
+        self.init(isClient: false, peer: isEdge ? Self.edgePeer : claimant)
+        if isEdge { target = claimant & Self.peerMask }
+    }
 
     /// Whether rows own the connection. The entry then only keeps other connections from taking its tuples.
     public var isReservation: Bool { peer == Self.reservationPeer }
@@ -82,6 +97,8 @@ public struct TrackingPass: Sendable, Equatable {
         case published = 7
         /// The same for a request of a connection that rows own.
         case reserved = 1
+        /// The same for a request with an ``EdgeHeader``.
+        case edge = 5
 
         @inlinable public var isRequest: Bool { self != .sent && self != .reply }
     }
@@ -110,9 +127,13 @@ public struct TrackingPass: Sendable, Equatable {
     }
 
     /// Tells the owners of requests apart in a server's zone. Connections with the same claimant have the same allocator.
-    public var claimant: UInt32 {
-        kind == .published
-            ? UInt32(entryHost) : kind == .reserved ? TrackingLabel.reservationPeer : TrackingLabel.portClaimant
+    public func claimant(of request: FlowKey) -> UInt32 {
+        switch kind {
+        case .published: UInt32(entryHost)
+        case .reserved: TrackingLabel.reservationPeer
+        case .edge: TrackingLabel.claimant(edge: EdgeHeader(request.etherSource).edge)
+        case .request, .sent, .reply: TrackingLabel.portClaimant
+        }
     }
 }
 

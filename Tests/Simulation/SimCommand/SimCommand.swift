@@ -41,6 +41,8 @@ struct SimCommand: AsyncParsableCommand {
     @Flag(help: "With --mutants: search for the first life that shows it.") var search = false
     @Flag(help: "With --tracking: few clients and source ports, and no intruders, so that connections meet more often.")
     var dense = false
+    @Flag(help: "With --tracking: announced VIPs and two uplinks, whose clients change between edges.") var edges =
+        false
 
     private var watched: (client: Int, port: UInt16)? {
         let parts = watch?.split(separator: ":") ?? []
@@ -56,7 +58,7 @@ struct SimCommand: AsyncParsableCommand {
         if tracking {
             let bug = faults.first.flatMap(TrackingWorld.Bug.init)
             let world = TrackingWorld(
-                seed: seed, bug: bug, isTelling: tells, say: say)
+                seed: seed, bug: bug, hasEdges: edges, isTelling: tells, say: say)
             world.isDense = dense
             world.watchedPort = watch.flatMap { UInt16($0) }
             return (world.live(), world.counts)
@@ -124,7 +126,8 @@ struct SimCommand: AsyncParsableCommand {
         let found = await lives(fault, tellsCounts: true)
         for failure in found.prefix(5) {
             let kind = tracking ? " --tracking" : keys ? " --keys" : flows ? " --flows" : ""
-            let mode = kind + (hosts.map { " --hosts \($0)" } ?? "")
+            let variants = (dense ? " --dense" : "") + (edges ? " --edges" : "")
+            let mode = kind + variants + (hosts.map { " --hosts \($0)" } ?? "")
             print(
                 "seed \(failure.seed): \(failure.violation)\n    .build/release/selvage-sim\(mode) --replay \(failure.seed)"
             )

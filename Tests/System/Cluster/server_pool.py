@@ -48,12 +48,12 @@ class ServerPool:
         self.shop["securityGroups"]["web"]["in"] += both(port=PORT)
         self.listeners = [self.listen(server.place, *key) for server in self.servers for key in product(FAMILIES, (TCP, UDP))]
 
-    def listen(self, place, family, protocol):
+    def listen(self, place, family, protocol, address=""):
         listener = socket_at(place, FAMILIES[family], protocol)
         if family == 6:
             listener.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
         listener.settimeout(10 * SLOWNESS)
-        listener.bind(("", PORT))
+        listener.bind((address, PORT))
         if protocol == TCP:
             listener.listen()
         return listener

@@ -40,7 +40,7 @@ extension ConnectionCollector {
     func lifeOfRows(_ entry: DatapathConnection, at port: PortIndex, _ batch: inout Batch) -> ConnectionLife? {
         var rows = record(of: entry, at: port, batch.view)?.rows
         if case .delivered(let path) = entry.route(from: port, &batch.simulator) { rows = path.rows }
-        let row = rows?.first { if case .translation = $0 { true } else { false } } ?? rows?.first
+        let row = rows?.first { if case .translation = $0 { true } else { false } } ?? rows?.last
         guard let row, let life = state.life(of: row, now: batch.now) else { return nil }
         // After a hand-over, the server's entry may still carry the replies. They pass the reservation, but not the rows.
         if !life.isFinished, entry.used > life.used + Self.rowLagNanoseconds {
@@ -93,6 +93,7 @@ extension ConnectionCollector {
         case .blocked: record = record ?? makeRecord(of: entry, at: port, nil, view)
         }
         guard var record else { return }
+        if record.hasNamedEdge, hasSuccessorElsewhere(entry, key, record) { return remove(entry, &batch) }
         (record.phase, record.host) = (entry.phase, view.host)
         record.traits.remove(.singleExchange)
         if entry.tuple.ipProtocol == IPProtocol.udp, !isStream, !entry.label.isReservation,
@@ -131,11 +132,16 @@ extension ConnectionCollector {
     {
         let fabric = view.fabric
         let server = path?.server ?? fabric.port(ofKey: entry.label.peer)
-        let isPublished = fabric.isPublished(entry.tuple, at: port)
-        let claimant =
-            entry.label.isReservation
-            ? entry.label.peer : isPublished ? UInt32(view.scope.ownEntryNumber) : TrackingLabel.portClaimant
+
         let rows = path?.rows ?? [.connection(entry.tuple, zone: fabric.device(of: port))]
+        let hasNAT =
+            entry.translated != entry.tuple || rows.contains { if case .translation = $0 { true } else { false } }
+        let claimant =
+            if entry.label.isReservation { entry.label.peer } else if fabric.isPublished(entry.tuple, at: port) {
+                UInt32(view.scope.ownEntryNumber)
+            } else if fabric.isNamedEdge(port, hasNAT: hasNAT || path == nil) {
+                TrackingLabel.claimant(edge: fabric.ports[Int(port.value)].tunnelKey)
+            } else { TrackingLabel.portClaimant }
         let owner = fabric.owner(of: port, serving: server)
         var record = EntryRecord(
             translated: entry.translated, label: entry.label, phase: entry.phase,
@@ -333,7 +339,7 @@ extension DatapathConnection {
 
     /// The server's entry that a record describes.
     init(server record: StoredRecord, in zone: UInt16) {
-        var label = TrackingLabel(isClient: false, peer: record.value.claimant)
+        var label = TrackingLabel(claimant: record.value.claimant)
         label.isDNS = record.value.label.isDNS
         self.init(zone: zone, record.value.delivered, translated: record.value.delivered, label, used: record.used)
         if !label.isReservation { phase = record.value.phase }

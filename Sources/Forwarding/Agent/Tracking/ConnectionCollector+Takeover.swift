@@ -31,6 +31,16 @@ extension ConnectionCollector {
         }
     }
 
+    /// Whether the client has since opened a TCP connection with the same tuple at another edge.
+    func hasSuccessorElsewhere(_ entry: DatapathConnection, _ key: EntryKey, _ record: EntryRecord) -> Bool {
+        guard key.tuple.ipProtocol == IPProtocol.tcp, let row = record.path.rows(after: key.tuple).first,
+            let other = state.liveRecord(of: row.tuple, in: row.zone)
+        else { return false }
+        return other.key.tuple == key.tuple && other.key.owner != key.owner && other.value.isOwnedByEntry
+            && other.value.hasNamedEdge
+            && other.value.phase == .open && other.used > entry.used + Self.barrierNanoseconds
+    }
+
     /// Gives up an entry if another host has taken its connection over. Returns whether one has.
     func yieldsToTakeover(_ entry: DatapathConnection, _ key: EntryKey, _ batch: inout Batch) -> Bool {
         guard !entry.label.isReservation, let known = state.record(key), known.value.label.isReservation,

@@ -58,11 +58,20 @@ extension PacketThread {
                 simulator.simulateReturned(SimulatedPacket(packet.key), from: server, pass)
             }
         case .changeSourcePort(let server, .reserved):
+            if resendsAfterHandOver(packet.key, to: server) { break }
             if reopensByRows(packet, to: server, thread) { return false }
             simulator.refuse(.portsExhausted)
         case .changeSourcePort(let server, let kind):
+            var reply = packet.key.reply
+            let header = kind == .edge ? EdgeHeader(packet.key.etherSource) : nil
+            if let hop = header.flatMap({ epoch.fabric.port(ofKey: $0.lastHop) }) {
+                reply.etherDestination = epoch.fabric.ports[Int(hop.value)].mac
+            }
+            let hints = simulator.ownerHints(for: reply, at: server, edge: header?.edge).filter {
+                header?.edge ?? $0.port == $0.port
+            }
             let port = collector.changeSourcePort(
-                of: packet.key, simulator.ownerHints(for: packet.key.reply, at: server),
+                of: packet.key, hints,
                 isPublished: kind == .published,
                 serverKey: epoch.fabric.ports[Int(server.value)].tunnelKey, now: now)
             if let port {
@@ -74,22 +83,45 @@ extension PacketThread {
         return true
     }
 
+    /// Sends a returned request once more if it may have overtaken the record of its hand-over. Its TTL bounds the attempts.
+    private func resendsAfterHandOver(_ request: FlowKey, to server: PortIndex) -> Bool {
+        guard !request.isSYN, request.isTrackable, request.ipTTL > 16,
+            let record = state.liveRecord(of: request.tuple.reversed, sentBy: epoch.fabric.trackingID(of: server)),
+            record.value.label.isReservation, record.value.phase.isAnswered || request.ipProtocol == IPProtocol.tcp,
+            now < record.used + ConnectionCollector.barrierNanoseconds
+        else { return false }
+        simulator.simulateResent(SimulatedPacket(request), as: .reserved, from: request.sourcePort, to: server)
+        return true
+    }
+
     /// Decides a returned request again, as its client sent it, and without the source port that it had.
     private func reopensByRows(_ packet: borrowing UpcallPacket, to server: PortIndex, _ thread: any DatapathThread)
         -> Bool
     {
-        guard case (let client, var request)? = simulator.sender(of: packet.key, to: server),
-            let number = epoch.number(of: client)
-        else { return false }
+        guard case (let exit, var request)? = simulator.sender(of: packet.key, to: server) else { return false }
+        func findReservation(at port: PortIndex) -> DatapathConnection? {
+            epoch.tracking.zones[epoch.fabric.tag(port)].flatMap {
+                collector?.tracker.find(request.tuple, in: $0, now: now)
+            }
+        }
+        // Replies may leave by another uplink.
+        let client = ([exit] + epoch.fabric.failoverPeers(of: exit)).first { findReservation(at: $0) != nil } ?? exit
+        guard epoch.fabric.ports[Int(client.value)].attachment == .local, let number = epoch.number(of: client) else {
+            return false
+        }
         let zone = epoch.tracking.zones[epoch.fabric.tag(client)]
-        let reservation = zone.flatMap { collector?.tracker.find(request.tuple, in: $0, now: now) }
-        if let reservation { request.etherSource = reservation.label.clientMAC }
+        let reservation = findReservation(at: client)
+        if let label = reservation?.label {
+            (request.etherSource, request.etherDestination) = (label.clientMAC, label.nextHopMAC)
+        }
         // A verdict that waits for the client's MAC lists no rows.
         let life = simulator.verdict.translations.first.flatMap { state.life(of: $0) }
         // Other hosts keep the rows of a session for longer than its record and its server's entry last.
         let hasRecord = state.liveRecord(of: request.tuple, sentBy: epoch.fabric.trackingID(of: client)) != nil
         let isEstablished = life?.isAnswered == true && (hasRecord || zone == nil)
-        guard life != nil || reservation != nil, packet.key.isSYN || !isEstablished else { return false }
+        guard life != nil || reservation != nil,
+            packet.key.isSYN || !isEstablished && packet.key.ipProtocol == IPProtocol.udp
+        else { return false }
         var original = packet.owned()
         original.bytes.withUnsafeMutableBytes { bytes in
             let rewriter = FrameRewriter(

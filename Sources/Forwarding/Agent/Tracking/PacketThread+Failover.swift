@@ -38,6 +38,22 @@ extension PacketThread {
         return false
     }
 
+    /// Has the node ask for a successor if the last simulated request has just moved to an edge, and matches outdated rows. A flow for
+    /// many connections may have opened that successor at another edge.
+    func doubtRowsAtNewEdge(_ key: FlowKey, at port: PortIndex) -> Bool {
+        guard !key.isSYN, key.trackingPass?.kind == .sent, let use = simulator.verdict.translations.first,
+            !use.isNew, !use.isReturn, use.keepsSource, epoch.fabric.ports[Int(port.value)].isRouter
+        else { return false }
+        let phase = state.life(of: use)?.phase
+        let isEnding = (key.trackingMatch == nil || use.changesEdge) && (phase == .closing || phase == .closed)
+        let successor = state.liveRecord(of: use.original, in: use.zone)
+        let hasSuccessor =
+            successor?.value.isOwnedByEntry == true && successor?.used ?? 0 > state.life(of: use)?.used ?? 0
+        guard isEnding || hasSuccessor else { return false }
+        simulator.noteMissing(.translation(use.original, zone: use.zone))
+        return true
+    }
+
     /// The ports by which a packet's sender may have come in before.
     func formerPorts(of key: FlowKey, at port: PortIndex) -> [PortIndex] {
         let fabric = epoch.fabric
@@ -59,9 +75,9 @@ extension PacketThread {
     private func movedConnection(of key: FlowKey, at port: PortIndex) -> StoredRecord? {
         guard epoch.tracking.hasRecords, !key.isSYN else { return nil }
         if epoch.fabric.ports[Int(port.value)].isOutside, !epoch.fabric.isExternal(key.tuple, at: port) { return nil }
-        // A reply to an announced VIP's client, whose host has failed.
+        // A reply whose edge's host has failed.
         if let found = state.liveRecord(of: key.tuple, sentBy: epoch.fabric.trackingID(of: port)),
-            found.value.traits.contains(.external),
+            found.value.hasNamedEdge, !isArrival(key), found.key.tuple != key.tuple,
             found.value.isOwnedByEntry, !state.canReach(found.value.host)
         {
             return found

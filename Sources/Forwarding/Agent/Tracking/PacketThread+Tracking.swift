@@ -192,7 +192,9 @@ extension PacketThread {
         let isEntrysReply = key.trackingMatch.map {
             !$0.label.isReservation || $0.isReply && key.ipProtocol == IPProtocol.udp && lacksState
         }
-        let handsOver = ofError == nil && (key.trackingPass == nil || isEntrysReply == true)
+        // Nor can it carry a reply that returns by another uplink than its request took.
+        let mayBeAsymmetric = key.trackingMatch == nil && epoch.fabric.isNamedEdge(port, hasNAT: false)
+        let handsOver = ofError == nil && (key.trackingPass == nil || isEntrysReply == true || mayBeAsymmetric)
         return EntryQuery(
             ofError ?? key.tuple, sentBy: epoch.fabric.trackingID(of: port), handsOver: handsOver, hints: [])
     }
@@ -212,7 +214,9 @@ extension PacketThread {
     }
 
     /// Has this host publish or hand over the entry that the last simulation lacks. Otherwise adds the query to the verdict.
-    func consultOwner(_ packet: borrowing UpcallPacket, at port: PortIndex, _ attempt: Attempt) -> OwnerNeed {
+    func consultOwner(_ packet: borrowing UpcallPacket, at port: PortIndex, _ attempt: Attempt, isDoubted: Bool)
+        -> OwnerNeed
+    {
         let isStateful = simulator.verdict.readsRows || simulator.verdict.hasBorrowedRows
         // The verdict doesn't list the rows that an ICMP error has matched.
         guard simulator.verdict.tracking?.role == nil, isStateful || !simulator.verdict.isCacheable,
@@ -227,14 +231,16 @@ extension PacketThread {
             query.handsOver && state.liveRecord(of: query.tuple, sentBy: query.sender)?.value.isOwnedByEntry == true
         // A datagram that rows let through usually begins its connection.
         let isSuspect =
-            lacksState || picksUp(packet.key) || answersUnknownSYN(packet.key)
+            isDoubted || lacksState || picksUp(packet.key) || answersUnknownSYN(packet.key)
             || !simulator.verdict.missed.isEmpty
                 && (packet.key.ipFragment == FragmentKind.first || packet.key.trackingMatch != nil)
         guard isOwned || isSuspect || isError else { return .nothing }
         let sent = FlowKey(query.tuple, from: packet.key.etherSource, to: packet.key.etherDestination)
         // An error may come in by any uplink, although its connection hasn't moved.
         let formerPorts = isError ? [] : formerPorts(of: packet.key, at: port)
-        query.hints = simulator.ownerHints(for: sent, at: port)
+        query.hints = simulator.ownerHints(
+            for: sent, at: port,
+            edge: (packet.key.isTrackable ? packet.key.trackingMatch?.label : label(of: query.tuple, at: port))?.edge)
         for peer in formerPorts where query.hints.count < EntryQuery.maxHints {
             query.hints.append(EntryQuery.Hint(port: epoch.fabric.ports[Int(peer.value)].tunnelKey, query.tuple))
         }
@@ -268,7 +274,11 @@ extension PacketThread {
             return simulator.verdict.hasBorrowedRows && !isFresh ? .freshRecord : .nothing
         }
         guard let record = state.liveRecord(of: query.tuple, sentBy: query.sender)?.value else { return .record }
-        if !record.label.isReservation, record.claimant != label.claimant {
+        // Without NAT, the record of an earlier edge is as good.
+        let isPlain =
+            record.hasNamedEdge && label.edge != nil && simulator.verdict.edit == nil
+            && !simulator.verdict.outputs.isEmpty
+        if !record.label.isReservation, !isPlain, record.claimant != label.claimant {
             // An owner that has missed its connection's end keeps the record alive.
             guard let rival = state.rivalRecord(of: query.tuple, sentBy: query.sender),
                 rival.value.claimant == label.claimant

@@ -157,7 +157,9 @@ enum ActionCodec {
         // If both ends open a connection at once, a request arrives for a client's entry, and must not change it.
         let mask = label.peer == 0 ? ConntrackEncoding.ownMask : ~ConntrackEncoding.loaded
         out.attribute(Conntrack.mark, (ConntrackEncoding.mark(label), mask))
-        if label.isClient { out.attribute(Conntrack.labels, (ConntrackEncoding.labels(label), UInt64.max, UInt64.max)) }
+        if label.isClient || label.edge != nil {
+            out.attribute(Conntrack.labels, (ConntrackEncoding.labels(label), UInt64.max, UInt64.max))
+        }
         // Listeners on the host get no events for tenants' connections.
         out.attribute(Conntrack.eventMask, UInt32(0))
         if TimeoutPolicy.areSupported.load(ordering: .relaxed) {

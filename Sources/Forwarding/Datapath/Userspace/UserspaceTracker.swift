@@ -55,9 +55,10 @@ package final class UserspaceTracker: ConnectionTracker {
         let (tuple, flags) = (key.tuple, key.tcpFlags)
         switch step {
         case .lookUp(let pass):
+            let claimant = pass.claimant(of: key)
             let found = match(tuple, pass.zone) { entry, isReply in
                 // Another owner's packet must not change the entry, not even if that is half closed.
-                let collides = pass.kind.isRequest && !entry.label.isClient && entry.label.claimant != pass.claimant
+                let collides = pass.kind.isRequest && !entry.label.isClient && entry.label.claimant != claimant
                 return collides && !entry.phase.hasEnded
                     ? entry.isAlive(now) : entry.follow(flags, isReply: isReply, now: now)
             }

@@ -12,6 +12,7 @@ package struct TranslationView {
     /// Floating addresses, sorted by address and by target.
     var floatingByAddress: UnsafePointer<FloatingRecord>
     var floatingByTarget: UnsafePointer<FloatingRecord>
+    var floatingTargetCount: Int
     package var floatingCount: Int
     /// Addresses that answers are sent to: external ones and the router's own.
     package var returns: AddressGroupView
@@ -68,6 +69,8 @@ package struct FloatingRecord: Sendable {
     package var target: IPAddress
     /// Port of the router that users of the address are behind; -1: it doesn't exist.
     package var port: Int32
+    /// Whether the setting names another uplink.
+    package var isOfOtherUplink = false
 }
 
 /// A router's translations, compiled.
@@ -76,6 +79,7 @@ final class TranslationProgram: @unchecked Sendable {  // written in `init` only
         var index: Int32
         var name: String
         var addresses: [InterfaceAddress]
+        var isUplink = false
     }
 
     let view: UnsafePointer<TranslationView>
@@ -182,11 +186,12 @@ final class TranslationProgram: @unchecked Sendable {  // written in `init` only
         servers = ServerTable(
             .router(router.path), sorted: entries.sorted(), floating: floating.map { Prefix($0.target) })
         self.poolUses = poolUses
+        let byTarget = floating.onAllUplinks(ports.filter(\.isUplink))
         let arena = Arena()
         let made = TranslationView(
             destinationChain: chains.destination, sourceChain: chains.source, targets: arena.keep(targets),
             floatingByAddress: arena.keep(floating.sorted { $0.address < $1.address }),
-            floatingByTarget: arena.keep(floating.sorted { ($0.target, $0.port) < ($1.target, $1.port) }),
+            floatingByTarget: arena.keep(byTarget), floatingTargetCount: byTarget.count,
             floatingCount: floating.count, returns: programs[0].view, redirected: servers.addresses.view,
             internalAddresses: servers.internalAddresses.view, answered: programs[1].view,
             serverPorts: servers.ports, targetPorts: servers.targetPorts,
@@ -195,6 +200,27 @@ final class TranslationProgram: @unchecked Sendable {  // written in `init` only
         view = viewArena.keep([made.adding(self.vips)])
         sets = programs
         self.arena = arena
+    }
+}
+
+extension [FloatingRecord] {
+    /// Extends the floating IPs of each uplink to the others, except for addresses of its own link. Sorted by target, with a
+    /// port's own setting first.
+    fileprivate func onAllUplinks(_ uplinks: [TranslationProgram.RouterPort]) -> Self {
+        var all = self
+        for record in self {
+            guard let own = uplinks.first(where: { $0.index == record.port }),
+                !own.addresses.contains(where: { $0.network.contains(record.address) })
+            else { continue }
+            all += uplinks.filter { $0.index != own.index }.map {
+                FloatingRecord(address: record.address, target: record.target, port: $0.index, isOfOtherUplink: true)
+            }
+        }
+        return all.sorted {
+            ($0.target, $0.isOfOtherUplink ? 1 : 0, $0.port, $0.address) < (
+                $1.target, $1.isOfOtherUplink ? 1 : 0, $1.port, $1.address
+            )
+        }
     }
 }
 
@@ -246,8 +272,8 @@ extension TranslationView {
 
     /// Entry of a machine's floating address that is used behind a port of the router; `nil`: behind any port.
     package func floating(of target: IPAddress, port: Int32?) -> FloatingRecord? {
-        var low = (0..<floatingCount).partitionPoint { floatingByTarget[$0].target < target }
-        while low < floatingCount, floatingByTarget[low].target == target {
+        var low = (0..<floatingTargetCount).partitionPoint { floatingByTarget[$0].target < target }
+        while low < floatingTargetCount, floatingByTarget[low].target == target {
             if port == nil || floatingByTarget[low].port == port { return floatingByTarget[low] }
             low += 1
         }

@@ -33,7 +33,7 @@ package struct EntryRecord: Equatable, Sendable {
     package var label: TrackingLabel
     package var phase: TrackingPhase
     package var lifetimeSeconds: UInt32
-    /// The server's port, the tuple of requests there, and the ``TrackingPass/claimant`` of its entry.
+    /// The server's port, the tuple of requests there, and the ``TrackingLabel/claimant`` of its entry.
     package var server: Tag
     package var delivered: ConnectionTuple
     package var claimant: UInt32
@@ -57,6 +57,9 @@ package struct EntryRecord: Equatable, Sendable {
 
     /// Whether it is a UDP session that was in use for longer than a second.
     package var isStream: Bool { translated.ipProtocol == IPProtocol.udp && !traits.contains(.singleExchange) }
+
+    /// Whether the server's entry names the edge where the client came in, and other edges can take its place.
+    package var hasNamedEdge: Bool { traits.contains(.external) || claimant & TrackingLabel.edgeFlag != 0 }
 
     /// Whether the connection is alive, and rows don't own it.
     package var isOwnedByEntry: Bool { !phase.hasEnded && !label.isReservation }

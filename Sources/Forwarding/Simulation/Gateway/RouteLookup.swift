@@ -32,6 +32,7 @@ extension Simulator {
         }
         if first < 0 { return nil }
         let isNear = router.prefersNear && near > 0
+        if count > 1, let back = routeToEdge(among: nextHops[first..<end], router, mustBeLocal: isNear) { return back }
         let hash = (isNear ? near : count) > 1 ? flowHash() : 0
         var best: (nextHop: LearnedNextHop, port: Int32, rank: UInt64)?
         for nextHop in nextHops[first..<end] {
@@ -45,7 +46,7 @@ extension Simulator {
     }
 
     /// The uplink of a next hop; `nil`: it isn't usable, or its host doesn't answer.
-    private mutating func port(of nextHop: LearnedNextHop, _ router: InPlace<RouterRecord>) -> Int32? {
+    mutating func port(of nextHop: LearnedNextHop, _ router: InPlace<RouterRecord>) -> Int32? {
         if lastTag != nextHop.port { depend(on: nextHop.port) }
         guard let index = fabric.port(nextHop.port)?.value else { return nil }
         let port = portRecords[Int(index)]

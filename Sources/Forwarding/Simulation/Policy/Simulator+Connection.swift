@@ -29,7 +29,8 @@ extension Simulator {
             verdict.mask.include(.sourcePort)
             verdict.mask.include(.destinationPort)
         }
-        return classify(tuple(withPorts: hasPorts), place, mayBegin: true)
+        let own = tuple(withPorts: hasPorts)
+        return classify(verdict.translations.isEmpty ? own : firewallTuple(for: own, place), place, mayBegin: true)
     }
 
     private mutating func tuple(withPorts: Bool) -> ConnectionTuple {
@@ -133,7 +134,11 @@ extension Simulator {
         // Otherwise a workload could quote a connection of its own to reach anybody. A router is in the midst of translating both.
         let isAtRouter = portRecords[Int(max(place.inPort, place.outPort))].isRouter
         guard isAtRouter || key.ipDestination == packet.source else { return .invalid }
-        guard let match = knownConnection(packet, zone: place.device, flags: 0) else {
+        let atServer = isAtRouter && translating.view >= 0 ? translating.quoteAtServer : nil
+        guard
+            let match = knownConnection(packet, zone: place.device, flags: 0)
+                ?? atServer.flatMap({ knownConnection($0, zone: place.device, flags: 0) })
+        else {
             verdict.missed.append(.connection(packet, zone: place.device))
             return .invalid
         }

@@ -84,16 +84,19 @@ extension Simulator {
     }
 
     /// The zones that may have the owner's entry of a connection in which a port sends such packets.
-    package mutating func ownerHints(for sent: FlowKey, at port: PortIndex) -> [EntryQuery.Hint] {
+    ///
+    /// - Parameter edge: see ``TrackingLabel/edge``.
+    package mutating func ownerHints(for sent: FlowKey, at port: PortIndex, edge: UInt32? = nil) -> [EntryQuery.Hint] {
         let record = portRecords[Int(port.value)]
         var hints = [EntryQuery.Hint(port: record.tunnelKey, sent.tuple)]
-        _ = walk(SimulatedPacket(sent), at: port, assuming: Assumption(role: .reply))
+        _ = walk(SimulatedPacket(sent), at: port, assuming: Assumption(role: .reply, edge: edge))
         if let back = soleDelivery {
             hints.append(EntryQuery.Hint(port: portRecords[Int(back.port.value)].tunnelKey, back.key.tuple))
         } else if let wait = verdict.wait {
             // The client is behind a router's port, and has never been sent a packet.
             hints.append(EntryQuery.Hint(port: portRecords[Int(wait.port.value)].tunnelKey, key.tuple))
         }
+        if let edge, let last = hints.last, last.port != edge { hints.append(EntryQuery.Hint(port: edge, last.tuple)) }
         let tenant = fabric.path(port).device.tenant
         for router in fabric.topology.outsideRouters where router.path.tenant == tenant {
             hints.append(EntryQuery.Hint(port: router.outsideKey, sent.tuple))
@@ -101,7 +104,7 @@ extension Simulator {
         return Array(hints.prefix(EntryQuery.maxHints))
     }
 
-    /// The local port and the header with which the request of a connection that rows own came in.
+    /// The port and the header with which the request of a connection that rows own came in, judging by the route of its replies.
     ///
     /// - Parameter request: as the server gets it.
     package mutating func sender(of request: FlowKey, to server: PortIndex) -> (port: PortIndex, request: FlowKey)? {
@@ -109,10 +112,9 @@ extension Simulator {
         // The client is behind a router's port, and has been sent no packet lately. Its MAC stays unknown.
         if let wait = verdict.wait {
             let port = portRecords[Int(wait.port.value)]
-            return port.attachment == .local ? (wait.port, FlowKey(key.tuple.reversed, from: .zero, to: port.mac)) : nil
+            return (wait.port, FlowKey(key.tuple.reversed, from: .zero, to: port.mac))
         }
-        guard isKnownConnection, verdict.translations.contains(where: \.isReturn), let back = soleDelivery,
-            verdict.outputs[0].destination == .local(back.port)
+        guard isKnownConnection, verdict.translations.contains(where: \.isReturn), let back = soleDelivery
         else { return nil }
         var sent = back.key.reply
         if sent.etherDestination == Transit.replyMAC { sent.etherDestination = Transit.mac }

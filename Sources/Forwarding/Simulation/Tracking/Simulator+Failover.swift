@@ -26,6 +26,14 @@ extension Simulator {
         return routers.first { hasOtherOwner(reply, in: $0, than: port) }
     }
 
+    /// Whether rows know an earlier connection with the tuple of the last simulated opening. If they stayed beside an entry, another
+    /// edge would use them.
+    mutating func followsRows(at port: PortIndex) -> Bool {
+        guard portRecords[Int(port.value)].isRouter, let use = verdict.translations.first else { return false }
+        return state.translation(use.original, zone: use.zone)?.side == .original
+            && (use.isExternal || !fabric.failoverPeers(of: port).isEmpty)
+    }
+
     /// Only the records can tell whether such a packet begins a session, or has moved here from another host.
     private var isExternalDatagram: Bool {
         mutating get { original.ipProtocol == IPProtocol.udp && verdict.translations.first?.isExternal == true }

@@ -29,6 +29,7 @@ extension Simulator {
             let assumption = Assumption(
                 role: .reply, client: (reply.etherDestination, client),
                 entryHost: isPublished(from: client) ? scope.ownEntryNumber : 0,
+                edge: portRecords[Int(client.value)].tunnelKey,
                 translations: translations.isEmpty ? nil : translations)
             let found = walk(trip.reply(to: sent, translations), at: sent.port, assumption, &trip)
             if let back = soleDelivery {

@@ -57,6 +57,8 @@ extension Simulator {
         for isTranslated in translations.isEmpty ? [false] : [false, true] {
             let assumption = Assumption(
                 role: .reply, client: (trip.request.etherSource, trip.client), entryHost: trip.entryHost,
+                edge: portRecords[Int(trip.client.value)].isRouter
+                    ? portRecords[Int(trip.client.value)].tunnelKey : nil,
                 translations: isTranslated ? translations : nil)
             found = walk(trip.reply(to: sent, translations), at: sent.port, assumption, &trip)
             if let obstacle = found.obstacle { return obstacle }

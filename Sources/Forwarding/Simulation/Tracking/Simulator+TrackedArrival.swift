@@ -15,6 +15,7 @@ extension Simulator {
         case .reply: return .lookUp(TrackingPass(.reply, zone: zone))
         case .published: return .lookUp(TrackingPass(.published, zone: zone, entryHost: host))
         case .reserved: return .lookUp(TrackingPass(.reserved, zone: zone, entryHost: host))
+        case .edge: return .lookUp(TrackingPass(.edge, zone: zone, entryHost: host))
         case .request, .translated, .shared:
             guard kind != .shared, !state.isRestoring(record.tunnelKey), state.hasRoomForEntries(of: record.tenant)
             else {
@@ -25,7 +26,7 @@ extension Simulator {
     }
 
     private mutating func serverCommit(_ key: FlowKey, in zone: UInt16, claimant: UInt32) -> TrackingStep {
-        var label = TrackingLabel(isClient: false, peer: claimant)
+        var label = TrackingLabel(claimant: claimant)
         label.isDNS = isDNS(key)
         return .commit(TrackingCommit(zone: zone, label, for: key))
     }
@@ -50,11 +51,15 @@ extension Simulator {
         let kind = TunnelKeys.Tracked(rawValue: (tunnelKey ^ port.tunnelKey) & TunnelKeys.Tracked.mask) ?? .request
         includeArrival()
         if scope.isAllowed, TunnelKeys.isReturned(tunnelKey) { return reportCollision(at: index, kind) }
+        let host = scope.entryHosts[IPAddress(high: key.tunnelSourceWords.0, low: 0, family: .ipv4)]
+        if kind == .edge, host == nil || scope.zones[port.tag] == nil || !key.isTrackable, !removeEdgeHeader() {
+            return
+        }
         // A host that relays a request would be taken for its sender. So the new host delivers it only to an existing entry.
         let relayed = scope.hasRecords ? TunnelKeys.Tracked.reply.rawValue : 0
         arrive(
             at: index.value, key: kind.isArbitrated ? tunnelKey ^ kind.rawValue | relayed : tunnelKey)
-        let host = scope.entryHosts[IPAddress(high: key.tunnelSourceWords.0, low: 0, family: .ipv4)]
+
         if kind == .reserved || kind == .request, key.ipFragment == FragmentKind.first, scope.hasRecords {
             return arriveFragmented(at: index, kind, from: host)
         }
@@ -133,33 +138,49 @@ extension Simulator {
     private mutating func deliverRequest(to port: PortIndex, _ pass: TrackingPass) {
         verdict.mask.include(.trackedPeer)
         let (record, label) = (portRecords[Int(port.value)], key.trackingMatch?.label)
-        var tracking = Tracking(isPermanent: true)
+        let sender = pass.claimant(of: key)
+        // Without NAT, an equal tuple is the same connection, which has changed its edge.
+        let isPlain = pass.kind == .edge && !EdgeHeader(key.etherSource).hasNAT
+        if pass.kind == .edge { verdict.mask.include(.trackedTarget) }
+        var tracking = Tracking(isPermanent: pass.kind != .edge)
         // Both ends have a client's entry if they open a connection at once.
-        if label.map({ $0.isClient ? pass.kind == .request : $0.claimant == pass.claimant }) != true {
+        let isOwn = label.map {
+            $0.isClient
+                ? pass.kind == .request || pass.kind == .edge : $0.claimant == sender || isPlain && $0.isReservation
+        }
+        if isOwn != true {
             if state.isRestoring(record.tunnelKey) { return awaitRestore(of: port) }
-            if label != nil {
+            if label != nil, !isPlain {
                 let known = state.record(of: key.tuple.reversed, sentBy: fabric.trackingID(of: port))?.value
                 let claimant = known?.claimant
                 // The record of an unanswered connection may be that of the very datagram that collides.
-                let isOwner = claimant == pass.claimant && known?.phase.isAnswered == true
-                if key.isSYN || key.ipProtocol == IPProtocol.udp && !isOwner {
+                let isOwner = claimant == sender && known?.phase.isAnswered == true
+                if key.isSYN || key.ipProtocol == IPProtocol.udp && !isOwner
+                    || pass.kind == .reserved && claimant ?? sender != sender
+                {
                     return sendBack(from: port, pass)
                 }
                 verdict.isCacheable = false
-                guard claimant ?? pass.claimant == pass.claimant else { return drop(.filtered, at: port.value) }
+                guard claimant ?? sender == sender else { return drop(.filtered, at: port.value) }
                 tracking.task = .removeServerEntry
-            } else if !state.hasRoomForEntries(of: record.tenant) {
+            } else if label == nil, !state.hasRoomForEntries(of: record.tenant) {
                 return refuse(for: Shortage(.conntrack, of: record.tenant), of: ConnectionOwner(tenant: record.tenant))
             }
-            tracking.atReceiver = serverCommit(key, in: pass.zone, claimant: pass.claimant)
+            tracking.atReceiver = serverCommit(key, in: pass.zone, claimant: sender)
         }
+        if pass.kind == .edge, !removeEdgeHeader() { return }
         emit(.local(port))
         verdict.tracking = tracking
     }
 
     mutating func sendBack(from port: PortIndex, _ pass: TrackingPass) {
         let kind: TunnelKeys.Tracked =
-            pass.kind == .published ? .published : pass.kind == .reserved ? .reserved : .shared
+            switch pass.kind {
+            case .published: .published
+            case .reserved: .reserved
+            case .edge: .edge
+            case .request, .sent, .reply: .shared
+            }
         if pass.entryHost == scope.ownEntryNumber { return reportCollision(at: port, kind) }
         verdict.isCacheable = false
         let name = scope.entryHosts.values.first { $0.number == pass.entryHost }?.name
@@ -180,6 +201,11 @@ extension Simulator {
     ) {
         begin(packet)
         verdict.isCacheable = false
+        if sourcePort == key.sourcePort, key.ipTTL > 1 {
+            key.ipTTL -= min(key.ipTTL - 1, 4)
+            written.include(.ipTTL)
+            headerChanged()
+        }
         setSource(key.ipSource, port: sourcePort)
         leaveBehindServices(server.value, portRecords[Int(server.value)], packet)
         if let delivery = soleDelivery {

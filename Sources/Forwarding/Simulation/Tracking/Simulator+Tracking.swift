@@ -132,7 +132,10 @@ extension Simulator {
                 ? Assumption(role: .opening, target: committedTarget) : nil
         }
         guard match.label.isClient != match.isReply, !match.label.isReservation else { return nil }
-        if match.isReply { return Assumption(role: .reply, entryHost: UInt16(truncatingIfNeeded: match.label.peer)) }
+        if match.isReply {
+            return Assumption(
+                role: .reply, entryHost: UInt16(truncatingIfNeeded: match.label.peer), edge: match.label.edge)
+        }
         // The entry may be older than the rules, so a SYN has to pass them.
         return Assumption(role: key.isSYN ? .opening : .request, target: match.label.target)
     }
@@ -187,11 +190,14 @@ extension Simulator {
                 }
             } else {
                 if let obstacle = roundTripObstacle(from: port, delivery, commit) { return obstacle }
-                if meetsMovedConnection(at: port) { return .otherOwner }
+                // A SYN continues no connection, and the server's zone keeps the edges' source ports apart.
+                let isArbitrated = packet.key.isSYN && fabric.isNamedEdge(port, hasNAT: true)
+                if !isArbitrated && meetsMovedConnection(at: port) || followsRows(at: port) { return .otherOwner }
                 guard admitsEntry(of: fabric.owner(of: port, serving: delivery.port), &tracking) else { return nil }
-                mayMeetMovedConnections = hasClientMoved(to: port)
+                mayMeetMovedConnections = !isArbitrated && hasClientMoved(to: port)
             }
             (tracking.atSender, kind) = (.commit(commit), requestKind(from: port, delivery))
+            if kind == .edge, !addEdgeHeader(port, lastHop: found.lastHop, delivery) { return .port }
         }
         addArrival(kind, delivery, &tracking)
         // Exact addresses keep `observe` precise. Only busy ports give them up, for addresses that no port has.
@@ -244,6 +250,7 @@ extension Simulator {
     /// Only the server's zone can tell whether another owner has the tuple of the last simulated request.
     mutating func requestKind(from port: PortIndex, _ delivery: Delivery) -> TunnelKeys.Tracked {
         if isPublished(from: port) { return .published }
+        if fabric.isNamedEdge(port, hasNAT: !verdict.translations.isEmpty) { return .edge }
         if verdict.translations.isEmpty { return .request }
         return has(original.ipSource, port) && delivery.key.ipSource == original.ipSource ? .translated : .shared
     }

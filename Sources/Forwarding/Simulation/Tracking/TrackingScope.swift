@@ -19,6 +19,7 @@ package struct TrackingScope: Sendable, Equatable {
     package var isAllowed = false
     /// Whether it has ``TunnelKeys/recordsFormat``. Until then, rows own all connections that begin on this host.
     package var hasRecords = false
+    var hasOlderNodes: Bool { isAllowed && !hasRecords }
     /// Whether the topology has mirrors or captures, which may want copies of replies after NAT.
     package var hasMirrors = false
     /// The kernel modules or options whose absence leaves ports of this host without a zone.
@@ -76,7 +77,7 @@ package enum TrackingObstacle: String, Sendable {
     case port = "a port has a service chain, is in a stateful port group, or has no conntrack zone"
     case kernel = "the kernel of the server's host lacks a conntrack feature; selvage status names it"
     case sourceNAT = "a router applies SNAT to it"
-    case equalRoutes = "it takes an ECMP route"
+    case equalRoutes = "it takes an ECMP route, other than back to its ingress port"
     case mayBeReply = "it could be the reply to a translated connection"
     case floatingOwner = "it goes from outside to the private address of a floating IP"
     case earlierPacket = "an earlier packet needed that, such as a fragment"
@@ -99,12 +100,16 @@ struct Assumption {
     var client: (mac: MACAddress, port: PortIndex)?
     /// For replies: see ``TrackingLabel/peer``.
     var entryHost: UInt16 = 0
+    /// For replies: see ``TrackingLabel/edge``.
+    var edge: UInt32?
     /// For replies: translate by these rows, as the node would. Otherwise the client's host does that.
     var translations: [TranslationUse]?
 
     /// The mask when state was first read. Up to there, the assumption has no effect.
     var maskAtFirstRead: FlowMask?
     var obstacle: TrackingObstacle?
+    /// The port by which the packet left its last router.
+    var lastHop: Int32?
     /// Whether the node chooses the pool member for each connection.
     var isBalancedByNode = false
     var needsRecord = false

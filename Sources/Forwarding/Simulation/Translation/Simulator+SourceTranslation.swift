@@ -32,7 +32,8 @@ extension Simulator {
         if isInternal {
             verdict.mask.includeSource(prefix: 128)
             if !translating.isRedirected || translating.isDirect,
-                let floating = view.pointee.floating(of: key.ipSource, port: place.outPort)
+                let floating = view.pointee.floating(of: key.ipSource, port: place.outPort),
+                !floating.isOfOtherUplink || !keepsEarlierSource(place)
             {
                 depend(on: .direct(key.ipSource, zone: place.device))
                 if state.hasDirect(to: key.ipSource, zone: place.device), !translating.isLookedUp {
@@ -72,6 +73,16 @@ extension Simulator {
             if let match = translating.match { return finish(match, place) }
         }
         return begin(target, view, place, toward: next)
+    }
+
+    /// Versions up to 0.5 apply NAT rules at a floating IP's other uplinks. Their connections keep that source.
+    private mutating func keepsEarlierSource(_ place: FilterContext) -> Bool {
+        depend(on: TrackingScope.tag)
+        if scope.hasOlderNodes { return true }
+        guard assumed == nil, hasPorts, key.ipFragment == FragmentKind.none else { return false }
+        for field in [FlowField.sourcePort, .destinationPort] { verdict.mask.include(field) }
+        verdict.mask.includeDestination(prefix: 128)
+        return state.translation(key.tuple, zone: place.device)?.side == .original
     }
 
     /// Translates the source of a new connection if necessary, and proposes the connection.

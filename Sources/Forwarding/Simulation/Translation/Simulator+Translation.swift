@@ -29,6 +29,10 @@ struct TranslationProgress {
     /// Source that an ICMP error leaves with, and the tuple that it quotes.
     var errorSource: IPAddress?
     var errorQuote: ConnectionTuple?
+    /// The quoted tuple as the server knows it.
+    var quoteAtServer: ConnectionTuple?
+    /// The index in the verdict of the first connection that the router's own chains read.
+    var firstConnection: Int?
     /// Whether a host has sent the packet to a published VIP's own address.
     var isExternal = false
     /// The connection of such a client, if the packet is a reply or an ICMP error for it.
@@ -48,7 +52,7 @@ extension Simulator {
 
     /// Translates the destination. Returns false if the packet ends here.
     mutating func translateDestination(_ place: FilterContext, _ packet: borrowing SimulatedPacket) -> Bool {
-        translating = TranslationProgress(view: translating.view)
+        translating = TranslationProgress(view: translating.view, firstConnection: verdict.connections.count)
         guard let view = fabric.tables.policy.translations[Int(translating.view)] else { return true }
         verdict.mask.include(.ipProtocol)
         verdict.mask.include(.ipFragment)
@@ -63,7 +67,9 @@ extension Simulator {
         verdict.mask.includeDestination(prefix: rounded(bits, key.ipDestination.family.width))
         if mayReturn { verdict.mask.includeDestination(prefix: 128) }
         let floating = mayReturn ? view.pointee.floating(key.ipDestination) : nil
-        if let floating, floating.port == place.inPort { return float(to: floating.target, view, place, packet) }
+        if let floating, isStateless(floating, at: place.inPort, view) {
+            return float(to: floating.target, view, place, packet)
+        }
         if isLater {
             guard lookUpFragment(place, packet), let match = translating.match else { return true }
             return apply(match, place)
@@ -119,6 +125,15 @@ extension Simulator {
         if target.kind == .pool { return balance(target, place, packet, fallback: fallback) }
         guard target.first.family == key.ipDestination.family else { return true }
         return redirect(to: target, place)
+    }
+
+    /// Whether a port has a floating IP's outside clients. Versions up to 0.5 need rows for the replies by other uplinks.
+    mutating func isStateless(_ floating: FloatingRecord, at port: Int32, _ view: UnsafePointer<TranslationView>)
+        -> Bool
+    {
+        floating.port == port
+            || !scope.hasOlderNodes
+                && view.pointee.floating(of: floating.target, port: port)?.address == floating.address
     }
 
     /// Translates a floating address for a client outside. That needs state only at ports that other connections are redirected
@@ -372,6 +387,7 @@ extension Simulator {
         if isNew {
             use.balance = translating.balance
             use.isExternal = translating.isExternal
+            separateFirewallRows(of: use)
             use.isFirstDirect =
                 translating.isDirect && !state.hasDirect(to: original.destination, zone: place.device)
         } else if translating.match?.isExternal == true {

@@ -15,7 +15,7 @@ extension Simulator {
         // An answer to the quoted packet would have the reverse tuple.
         let match = knownTranslation(asked.reversed, zone: place.device)
         // A connection to a floating address has state if its client's port may have been changed.
-        if let floating = view.pointee.floating(key.ipDestination), floating.port == place.inPort,
+        if let floating = view.pointee.floating(key.ipDestination), isStateless(floating, at: place.inPort, view),
             match?.side != .original || match?.reply.source != floating.target
         {
             var inner = quoted
@@ -35,6 +35,7 @@ extension Simulator {
         let real = ConnectionTuple(
             source: match.original.source, destination: match.reply.source, sourcePort: match.original.sourcePort,
             destinationPort: match.reply.sourcePort, ipProtocol: match.original.ipProtocol)
+        translating.quoteAtServer = match.side == .reply ? match.reply.reversed : match.reply
         switch match.side {
         case .reply:
             setDestination(match.original.source, port: nil)

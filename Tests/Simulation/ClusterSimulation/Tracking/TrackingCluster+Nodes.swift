@@ -106,7 +106,10 @@ extension TrackingCluster {
 
     private func publish(_ fabric: Fabric, on host: FlowHost, changed: Set<Tag>) {
         guard let node = host.node else { return }
-        var scope = TrackingPlan(fabric, bound: fabric.localPorts.map(fabric.path)).scope
+        var scope = TrackingPlan(
+            fabric, bound: fabric.localPorts.map(fabric.path),
+            hostsByOrigin: Dictionary(uniqueKeysWithValues: hosts.map { (UInt16($0.number), $0.name) })
+        ).scope
         if bug == .entryHostsConfused {
             scope.entryHosts = scope.entryHosts.mapValues { .init(name: $0.name, number: scope.ownEntryNumber) }
         }

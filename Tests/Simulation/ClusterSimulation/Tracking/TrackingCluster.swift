@@ -135,10 +135,11 @@ final class TrackingCluster {
         let key = Self.key(of: frame)
         if key.etherType == EtherType.arp || key.ipProtocol == IPProtocol.icmpv6 && key.sourcePort == 135 {
             // Only the uplink has neighbors that the topology doesn't know.
-            guard path.name == "uplink" else { return }
+            guard path.name.hasPrefix("uplink") else { return }
             let isV6 = key.etherType == EtherType.ipv6
             let address = TrackingNetwork.address(
-                TrackingNetwork.uplink, isV6 ? Int(String(frame[77], radix: 16)) ?? 0 : Int(frame[41]),
+                path.name == "uplink" ? TrackingNetwork.uplink : TrackingNetwork.secondUplink,
+                isV6 ? Int(String(frame[77], radix: 16)) ?? 0 : Int(frame[41]),
                 isV6 ? .ipv6 : .ipv4)
             events.add(.neighbor(host, address, port: path), at: now + delay())
         } else if key.ipFragment != FragmentKind.later {

@@ -28,15 +28,21 @@ enum TrackingNetwork {
     /// The last number of the server to which SNAT applies.
     static let publicServer = 80
 
+    static func announcedVIPs(of tenant: String) -> [Int] { tenant == "s" ? [1, 2] : [3, 4] }
+
     /// The hosts' port for port 80 of the pool. The next one is for port 81.
     static func publishedPort(of tenant: String) -> UInt16 { tenant == "s" ? 80 : 8080 }
 
-    static func topology(open: UInt16) -> Topology {
+    /// The network of the second uplink, that of clients behind both, and that of announced VIPs.
+    static let (secondUplink, internet, announced) = (7, 77, 8)
+
+    /// - Parameter hasEdges: adds announced VIPs, and a second uplink with ECMP.
+    static func topology(open: UInt16, hasEdges: Bool = false) -> Topology {
         let hosts = (1...3).map { "h\($0): { address: 192.0.2.\($0) }" }
         var topology: Topology
         do {
             topology = try draw(
-                "{ tunnel: gre, hosts: { \(list(hosts)) }, tenants: { \(list(tenants.map { tenant($0, open: open) })) } }"
+                "{ tunnel: gre, hosts: { \(list(hosts)) }, tenants: { \(list(tenants.map { tenant($0, open: open, hasEdges: hasEdges) })) } }"
             )
         } catch { preconditionFailure("\(error)") }
         // Keys as a cluster assigns them.
@@ -45,12 +51,13 @@ enum TrackingNetwork {
         for (key, path) in zip(UInt32(40)..., topology.routers.keys.sorted()) {
             topology.routers[path]?.outsideKey = key
         }
+        TunnelKeys.assign(&topology)
         return topology
     }
 
     private static func list(_ items: [String]) -> String { items.joined(separator: ", ") }
 
-    private static func tenant(_ name: String, open: UInt16) -> String {
+    private static func tenant(_ name: String, open: UInt16, hasEdges: Bool) -> String {
         func addresses(_ network: Int, _ number: Int) -> String {
             "[\(address(network, number, .ipv4))/24, '\(address(network, number, .ipv6))/64']"
         }
@@ -72,11 +79,11 @@ enum TrackingNetwork {
         let floats = families.flatMap { family in
             floating.sorted(by: <).map { "'\(address(3, $0, family))': \(own($1, family))" }
         }
-        func routes(_ networks: [Int], via number: Int) -> String {
+        func routes(_ networks: [Int], via number: Int, in link: Int = transit) -> String {
             list(
                 families.flatMap { family in
                     networks.map {
-                        "{ to: '\(address($0, 0, family))/\(family == .ipv4 ? 24 : 64)', via: '\(address(transit, number, family))' }"
+                        "{ to: '\(address($0, 0, family))/\(family == .ipv4 ? 24 : 64)', via: '\(address(link, number, family))' }"
                     }
                 })
         }
@@ -89,20 +96,29 @@ enum TrackingNetwork {
                 "{ destination: '\(address(uplink, publicServer, family))', action: masquerade }",
             ]
         }
+        let shared = list(
+            families.flatMap { family in announcedVIPs(of: name).map { "'\(address(announced, $0, family))'" } })
+        let objects = ["tcp", "udp"].flatMap { kind in
+            [80, 81].map {
+                "\(kind)\($0): { router: r, address: [\(shared)], protocol: \(kind), port: \($0), pool: p, publish: true, announce: true }"
+            }
+        }
+        let second = ", uplink2: { host: h1, interface: eth\(name)2, address: \(addresses(secondUplink, 1)) }"
+        let equalRoutes = [uplink, secondUplink].map { routes([internet], via: 99, in: $0) }
         return """
-            \(name): { securityGroups: { g: { in: [\(both("port: \(open)"))] } }, \
+            \(name): { vips: { \(list(hasEdges ? objects : [])) }, securityGroups: { g: { in: [\(both("port: \(open)"))] } }, \
             chains: { c: [{ state: [established, related], action: accept }, \(both("destinationPort: 80-81, action: accept")), { action: drop }], \
             logged: [\(list(logs))] }, \
             pools: { p: { members: [\(list(families.flatMap { family in members.map { own($0, family) } }))] } }, \
             bridges: { b1: { ports: { \(ports(1)), \(port("decoy", 2, 3)) } }, b2: { ports: { \(ports(2)) } }, \
             b3: { ports: { \(port("visitor", 3, 1)) } }, b4: { ports: { \(port("remote", 4, 2)) } }, b5: {} }, \
             routers: { r: { links: [\(list([1, 2, 3, transit].map { "{ bridge: b\($0), address: \(addresses($0, 1)) }" }))], \
-            inbound: \(name == "t" ? "c" : "logged"), routes: [\(routes([4, uplink], via: 2))], \
+            inbound: \(name == "t" ? "c" : "logged"), routes: [\(routes([4, uplink] + (hasEdges ? [internet] : []), via: 2))], \
             vips: [\(list(vips))], floating: { \(list(floats)) }, \
             outside: hosts, publish: [\(both("port: \(first)-\(first + 1), target: 80, pool: p"))] }, \
             front: { links: [{ bridge: b4, address: \(addresses(4, 1)) }, { bridge: b5, address: \(addresses(transit, 2)) }], \
-            ports: { uplink: { host: h3, interface: eth\(name), address: \(addresses(uplink, 1)) } }, \
-            routes: [\(routes([1, 2, 9], via: 1))], nat: [\(list(nat))] } } }
+            ports: { uplink: { host: h3, interface: eth\(name), address: \(addresses(uplink, 1)) }\(hasEdges ? second : "") }, \
+            routes: [\(list([routes([1, 2, 9], via: 1)] + (hasEdges ? equalRoutes : [])))], nat: [\(list(nat))] } } }
             """
     }
 }

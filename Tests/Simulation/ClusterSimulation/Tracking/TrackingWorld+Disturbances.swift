@@ -56,7 +56,7 @@ extension TrackingWorld {
         tellState()
     }
 
-    private func awaitSteadiness() {
+    func awaitSteadiness() {
         while !cluster.isSteady || cluster.isRestoring || cluster.now < unnoticedFlush?.until ?? 0 {
             cluster.wait(milliseconds: 10)
         }
@@ -117,13 +117,15 @@ extension TrackingWorld {
         var upcalls = 0
         let (gap, loss) = (exchange(&cluster.packetGap, with: 0), exchange(&cluster.loss, with: (0, 0)))
         defer { (cluster.packetGap, cluster.loss) = (gap, loss) }
-        // The node decides each connection that rows own, that a rule logs or that a quota counts.
+        // The node decides each connection that rows own, that a rule logs or that a quota counts. It also compares the
+        // datagrams of a client that has sessions at several edges.
         let number = Transit.number(of: new.tuple.destination) & 0xff
         let isVIP = new.servers.count > 1 && !new.client.isOutside
         let isDecidedByNode =
-            new.publicAddress != nil || cluster.countedTenants.contains(new.client.device.tenant)
+            new.publicAddress != nil || !new.edges.isEmpty && !new.isTCP
+            || cluster.countedTenants.contains(new.client.device.tenant)
             || isVIP
-                && (number == 3 || number == 1 && ["uplink", "remote"].contains(new.client.name)
+                && (number == 3 || number == 1 && ["uplink", "uplink2", "remote"].contains(new.client.name)
                     || number == 2 && new.client.device.tenant == "s")
         for _ in 0..<(isDecidedByNode ? 1 : 50) where violation == nil {
             let before = cluster.upcalls

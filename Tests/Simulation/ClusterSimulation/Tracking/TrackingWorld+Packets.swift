@@ -16,7 +16,7 @@ extension TrackingWorld {
             name: from.device.name)
         let isNeighbor = from.device == to.device && address(of: to, tuple.family) == tuple.destination
         var (source, next) = (ports[from]?.mac ?? Transit.hostMAC, ports[isNeighbor ? to : router]?.mac ?? Transit.mac)
-        if from.name == "uplink" { (source, next) = (TrackingCluster.gatewayMAC, source) }
+        if from.name.hasPrefix("uplink") { (source, next) = (TrackingCluster.gatewayMAC, source) }
         if tuple.ipProtocol == IPProtocol.tcp {
             return Frame.tcp(
                 etherSource: source, etherDestination: next, source: tuple.source, destination: tuple.destination,

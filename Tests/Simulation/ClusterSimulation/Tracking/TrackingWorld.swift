@@ -60,6 +60,9 @@ package final class TrackingWorld {
         /// Why it may break although its own state has a copy.
         var excuse: String?
 
+        /// The ports by which its client may come in, and its replies may leave. Empty: only ``client``.
+        var edges: [PortPath] = []
+
         var isTCP: Bool { tuple.ipProtocol == IPProtocol.tcp }
     }
 
@@ -68,6 +71,8 @@ package final class TrackingWorld {
     let machines: [PortPath]
     let say: (String) -> Void
     let isTelling: Bool
+    /// Whether outside clients use announced VIPs and two uplinks, and change between their edges.
+    let hasEdges: Bool
     var connections: [Connection] = []
     var finished: [Connection] = []
     var openPort: UInt16 = 80
@@ -83,6 +88,8 @@ package final class TrackingWorld {
     var unended: Set<ConnectionTuple> = []
     /// When the clients that gave up without a reply had sent their SYN.
     var unansweredSYNs: [ConnectionTuple: UInt64] = [:]
+    /// The upstream router's hash seed, and when it changed last.
+    var upstream: (seed: UInt64, since: UInt64) = (1, 0)
     var capturedPort: PortPath?
     private var toldState: [String] = []
     /// The source port of a connection whose state is printed whenever it changes.
@@ -94,11 +101,16 @@ package final class TrackingWorld {
     private static let steps = 2000
     static let (syn, synAck, ack, fin, reset): (UInt8, UInt8, UInt8, UInt8, UInt8) = (2, 0x12, 0x10, 0x11, 4)
 
-    package init(seed: UInt64, bug: Bug? = nil, isTelling: Bool = false, say: @escaping (String) -> Void = { _ in }) {
+    package init(
+        seed: UInt64, bug: Bug? = nil, hasEdges: Bool = false, isTelling: Bool = false,
+        say: @escaping (String) -> Void = { _ in }
+    ) {
         random = SeededRandom(seed: seed)
         (self.say, self.isTelling) = (say, isTelling)
-        let topology = TrackingNetwork.topology(open: openPort)
-        machines = topology.ports.values.filter { $0.interface != nil }.map(\.path).sorted()
+        self.hasEdges = hasEdges
+        let topology = TrackingNetwork.topology(open: openPort, hasEdges: hasEdges)
+        machines = topology.ports.values.filter { $0.interface != nil && $0.path.name != "uplink2" }.map(\.path)
+            .sorted()
         cluster = TrackingCluster(topology, bug: bug, seed: ~seed)
     }
 
@@ -111,6 +123,7 @@ package final class TrackingWorld {
             case ..<880: if !connections.isEmpty { advance(pick(connections.indices)) }
             case ..<895: if !connections.isEmpty { sendError(about: pick(connections.indices)) }
             case ..<975: if isDense { openSome() } else { intrude() }
+            case ..<980 where hasEdges: rehash()
             default: disturb()
             }
         }
@@ -168,7 +181,8 @@ package final class TrackingWorld {
     /// A connection of a kind that the client can open.
     ///
     /// - Parameter other: a connection whose source address and port it shares.
-    func plan(from client: PortPath, port: UInt16, like other: ConnectionTuple? = nil) -> Connection {
+    func plan(from sender: PortPath, port: UInt16, like other: ConnectionTuple? = nil) -> Connection {
+        let client = sender.name == "uplink2" ? machine("uplink", like: sender) : sender
         let members = TrackingNetwork.members.map { machine($0, like: client) }
         let isBehindFront = client.name == "uplink" || client.name == "remote"
         let isInside = !client.isOutside && !isBehindFront && client.name != "visitor"
@@ -195,13 +209,14 @@ package final class TrackingWorld {
             new.tuple.destination = TrackingNetwork.address(3, number, family)
             new.servers = [machine(name, like: client)]
         }
+        if hasEdges { spreadOverEdges(&new) }
         return new
     }
 
     func anyClient() -> PortPath {
         let tenant = pick(TrackingNetwork.tenants)
         let outside = PortPath(outsideOf: DevicePath(tenant: tenant, name: "r"), on: "h1")
-        switch pick(0..<10) {
+        switch pick(0..<(hasEdges ? 5 : 10)) {
         case ..<2: return outside
         case ..<4: return machine(pick(["uplink", "remote"]), like: outside)
         default: return pick(machines)
@@ -232,6 +247,7 @@ package final class TrackingWorld {
 
     func open(_ planned: Connection, packets: Int, mayFragment: Bool = true) {
         var new = planned
+        if !new.edges.isEmpty { new.client = edge(of: new) }
         (new.seen, new.excuse, new.lostMilestones, new.hasLostClaim) = (nil, nil, [], false)
         guard new.service == openPort || !isGuarded(new.servers[0]) else {
             return expectNothing(new.tuple, Self.syn, from: new.client, to: new.servers[0])
@@ -278,6 +294,7 @@ package final class TrackingWorld {
     func advance(_ index: Int, mayFragment: Bool = true) {
         var one = connections[index]
         let (flags, isReply) = one.script.removeLast()
+        if !isReply, !one.edges.isEmpty { followHash(&one, index) }
         guard let (server, seen) = one.seen else { return }
         let (sender, receiver) = isReply ? (server, one.client) : (one.client, server)
         let (sent, wanted) = isReply ? (seen.reversed, one.tuple.reversed) : (one.tuple, seen)
@@ -292,12 +309,13 @@ package final class TrackingWorld {
         if isLast, arrivals.isEmpty, !wasSteady || cluster.lost > lost {
             return finished.append(connections.remove(at: index))
         }
-        guard arrivals.elementsEqual([(port: receiver, tuple: wanted)], by: ==) else {
+        guard one.accepts(arrivals, as: wanted, at: receiver) else {
             return fail(
                 one, "\(sent) with flags \(flags) from \(sender) became \(arrivals), not \(wanted) at \(receiver)")
         }
         one.lostMilestones.remove(isReply ? .reply : .acknowledgement)
-        if receiver == capturedPort, isReply, !isLarge, cluster.now > unsteadyUntil + FlowWorld.second, cluster.isSteady
+        if receiver == capturedPort, arrivals[0].port == receiver, isReply, !isLarge,
+            cluster.now > unsteadyUntil + FlowWorld.second, cluster.isSteady
         {
             require(cluster.captured.last == wanted, "a capture at \(receiver) saw \(cluster.captured), not \(wanted)")
             counts["captured replies", default: 0] += 1
@@ -327,7 +345,7 @@ package final class TrackingWorld {
             code: quoted.family == .ipv4 ? 4 : 0, rest: 1300,
             data: frame(quoted, Self.ack, from: receiver, to: sender).dropFirst(14))
         let arrivals = deliver([error], of: &one, from: sender)
-        guard arrivals.elementsEqual([(port: receiver, tuple: wanted)], by: ==) else {
+        guard one.accepts(arrivals, as: wanted, at: receiver) else {
             return fail(
                 one, "an ICMP error about \(quoted) from \(sender) became \(arrivals), not \(wanted) at \(receiver)")
         }
