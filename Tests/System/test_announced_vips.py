@@ -8,11 +8,12 @@ from pathlib import Path
 
 import pytest
 from cluster import SLOWNESS
+from harness.scripts import released_binary
 from harness.waiting import wait_until
 from lan import FAR, ROUTER, answers, host_address, sh, socket_at
 from pytest import mark
 from server_pool import PORT, ServerPool, exchange
-from shop import TCP, UDP, address, upcalls
+from shop import TCP, UDP, address, both, upcalls
 
 pytestmark = mark.cluster
 ON_LAN = {4: "192.0.2.100", 6: "2001:db8:2::100"}
@@ -156,7 +157,7 @@ def test_ecmp_between_hosts_needs_no_upcalls(lan):
 
 @mark.long
 def test_a_workload_cannot_send_as_the_vip(lan):
-    """Its packets are ordinary egress, which the host filters and masquerades."""
+    """Replies from a VIP bypass the host's egress policy."""
     site = Site(lan, ON_LAN, ["n3"])
     del site.shop["bridges"]["b2"]["ports"]["server2"]["security"]
     site.publish("n3")
@@ -171,8 +172,7 @@ def test_a_workload_cannot_send_as_the_vip(lan):
             forger.sendto(b"forged", (destination, PORT))
     accomplice.sendto(b"forged", accomplice.recvfrom(9)[1])
     victim.sendto(b"?", (ON_LAN[4], 8080))
-    while (arrival := victim.recvfrom(99))[0] == b"forged":
-        assert arrival[1][0] == host_address(3)
+    assert victim.recv(99).startswith(b"server1")
 
 
 @mark.long
@@ -216,3 +216,27 @@ def test_bgp_sessions_survive_a_restart_but_not_a_stop(lan):
     assert Path(f"{peer}.log").read_text() == log
     lan.kill("n1")
     wait_until(lambda: not has_route(), "the end of the session", 30 * SLOWNESS, pause=0.1)
+
+
+@mark.long
+def test_connections_survive_an_upgrade(lan):
+    new, lan.binary = lan.binary, str(released_binary("0.5.0"))
+    site = Site(lan, ROUTED)
+    site.shop["routers"]["gw"]["publish"] += both(port=PORT, pool="www")
+    site.publish("n1", "n2")
+    connections = site.open_all_kinds() + [site.connect(host_address(2, family), kind) for family in FAR for kind in (TCP, UDP)]
+    site.await_replication(connections)
+    lan.binary = new
+    for host in "n1", "n2", "n3":
+        lan.restart(host)
+        wait_until(lambda host=host: lan.get(host, "/readyz")[0] == 200, f"readiness of {host}", 30 * SLOWNESS)
+        site.await_service()
+        exchange(connections)
+    wait_until(lambda: lan.ask("n1", "cluster", "upgrade"), "the upgrade", 30 * SLOWNESS)
+    for host in lan.hosts[:2]:
+        wait_until(lambda host=host: "routed_vips" in sh(host, "nft list ruleset"), "the new rules", 30 * SLOWNESS)
+    exchange(connections)
+    later = site.open_all_kinds()
+    site.await_replication(later)
+    site.route_through(2)
+    exchange(later)

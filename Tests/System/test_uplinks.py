@@ -83,7 +83,7 @@ def test_connections_survive_a_change_of_uplink(lan, exits):
     kinds = [(family, protocol) for family in FAMILIES for protocol in (TCP, UDP) for _ in range(3)]
     inbound = [site.connect(frontend[family], protocol) for family, protocol in kinds for frontend in (VIP, FLOATING)]
     outbound = [site.connect_out(*kind) for kind in kinds]
-    site.await_replication(inbound)
+    site.await_replication([one for one in inbound if one.client.getpeername()[0] in VIP.values()])
     for uplink in 2, 3, 1:
         site.enter_by(uplink)
         exchange(inbound + outbound)

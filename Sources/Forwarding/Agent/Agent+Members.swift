@@ -36,6 +36,11 @@ extension Agent {
         }
     }
 
+    /// Configured or leased.
+    package func addresses(of ports: [Port]) -> Set<IPAddress> {
+        Set(ports.flatMap { $0.addresses.map(\.address) + leases(at: $0.path) })
+    }
+
     /// The result of a member's health checks; `nil` if there is none.
     package func health(of member: PoolMember, in pool: Pool, behind router: DevicePath) -> MemberHealth? {
         pool.monitor == nil ? nil : state.health(of: member.identity, pool: .balance(pool.path, router: router))

@@ -11,12 +11,21 @@ import Wire
 /// Buckets that just changed are left out, because their rows may still be in transit. So are rows near their end,
 /// which hosts remove at different times. A full comparison includes both.
 extension StateTable {
+    /// Stands in the place of a kind of rows. Earlier versions skip kinds that they don't know.
+    private static var firstComparisonMarker: UInt8 { 0xff }
+
     /// Encodes the checksums of this host's tables.
     ///
-    /// - Parameter isFull: includes buckets that just changed.
-    package func question(isFull: Bool, now: UInt64) -> [UInt8] {
+    /// - Parameters:
+    ///   - isFull: includes buckets that just changed.
+    ///   - isFirst: also asks for rows near their end. This node's last run may have seen later packets of them.
+    package func question(isFull: Bool, isFirst: Bool = false, now: UInt64) -> [UInt8] {
         var out = ByteWriter()
         out.flag(isFull)
+        if isFirst {
+            out.number(Self.firstComparisonMarker)
+            out.list([UInt16]()) { out, bucket in out.number(bucket) }
+        }
         for kind in RowKind.allCases {
             let digest = table(kind).digest
             out.number(kind.rawValue)
@@ -81,7 +90,8 @@ extension StateTable {
             out.number(part.0.rawValue)
             out.list(part.1.indices.filter { part.1[$0] }) { out, bucket in out.number(UInt16(bucket)) }
         }
-        var (rows, next) = rows(of: differing, isFull ? .shared : .settled, from: cursor, now: now)
+        let isFirst = question.dropFirst().first == Self.firstComparisonMarker
+        var (rows, next) = rows(of: differing, isFirst ? .shared : .settled, from: cursor, now: now)
         if isFull, next == 0 {
             // No checksum covers connections without a reply. A node that has just started would translate them differently.
             var unanswered = ByteWriter()

@@ -171,7 +171,7 @@ extension ByteReader {
 enum RowSelection {
     /// For routine comparisons: those that all hosts share for at least ``StateLimits/comparedNanoseconds``.
     case settled
-    /// For full comparisons: also those near their end, whose last use may not have been replicated.
+    /// For a node that has just started: also those near their end, whose last use may not have been replicated.
     case shared
     /// Also connections without a reply.
     case all

@@ -46,16 +46,19 @@ extension HostPlan {
             )
         }
         let isFromOutside = "iifname != \"\(EgressID.prefix)*\""
+        let isSteered = "\(Self.hasEgressMark) return"
+        append("announced", isSteered)
         for family in Transit.families {
             let ip = family.keyword
             // Probes find out when the firewall stops needing DNAT.
             let clients =
                 environment.needsDNAT
                 ? "\(HostProbe.remote(family))" : "!= " + set(EgressPolicy.hostOnly.filter { $0.family == family })
-            append("inward", "\(isFromOutside) \(ip) saddr \(clients) jump routed_vips")
+            for chain in ["inward", "announced"] {
+                append(chain, "\(isFromOutside) \(ip) saddr \(clients) jump routed_vips")
+            }
             append("inward", "\(isFromOutside) \(Self.hasEgressMark) dnat \(ip) to \(ip) daddr")
         }
-        let isSteered = "\(Self.hasEgressMark) return"
-        append("announced", isSteered, "\(isFromOutside) jump routed_vips", isSteered)
+        append("announced", isSteered)
     }
 }

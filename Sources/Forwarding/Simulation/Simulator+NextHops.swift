@@ -21,9 +21,11 @@ extension Simulator {
             on:
                 bits < Tag.routeBits(source.family)
                 ? .wideRoutes(router: router.tag) : .routes(router: router.tag, near: source))
-        // The server's entry names the port, which is as good.
-        if assumed != nil, assumed?.role != .reply, port == ingressPort, soleRoute(by: port, among: routes) != nil {
-            return
+        // The server's entry names the port, which is as good. A path without other state gets no entries, and comes here again.
+        if routes.count > 1, assumed != nil, assumed?.role != .reply, port == ingressPort,
+            soleRoute(by: port, among: routes) != nil
+        {
+            return readAssumption()
         }
         guard let first = routes.first, routes.count > 1, let tuple = wholeTuple() else { return }
         verdict.mask.include(.etherSource)

@@ -264,8 +264,13 @@ extension Simulator {
         key.ipTTL = ttl - 1
         written.include(.ipTTL)
         setMACs(from: route.port, to: mac)
-        if router.translation >= 0, translating.externalReply != nil, portRecords[Int(route.port)].isOutside {
-            vouchForReply()
+        if router.translation >= 0, portRecords[Int(route.port)].isOutside {
+            if translating.externalReply != nil {
+                vouchForReply()
+            } else if assumed?.role != .reply, isExternalReply(at: PortIndex(route.port)) {
+                // The reply to such egress would pass for an external client's request.
+                return drop(.foreignSource, at: route.port)
+            }
         }
         leave(route.port, from: index, packet)
     }

@@ -7,6 +7,7 @@ guest() { ssh -F "$GUESTS/ssh_config" h1 "$@"; }
 guest tar -xf /dev/vdb -C / --keep-directory-symlink || exit
 guest install /dev/stdin /opt/tool <"$2" || exit
 [ -z "${3:-}" ] || guest install /dev/stdin /opt/before <"$3" || exit
+[ ! -x /usr/bin/wg ] || guest install /dev/stdin /usr/local/bin/wg </usr/bin/wg || exit
 guest modprobe -a openvswitch vport_vxlan nfnetlink_cttimeout nf_conntrack_netlink || exit
 # As on a host with more than 4 GB.
 guest sysctl -qw net.netfilter.nf_conntrack_{max,buckets}=262144 || exit

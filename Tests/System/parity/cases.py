@@ -33,6 +33,8 @@ EVENTS = [
     "none", "capture-early", "capture-late", "log-early", "log-late", "change",
     "restart-entry", "restart-remote", "migrate-workload", "migrate-peer",
 ]
+# These move the peer's traffic to SPARE_HOST. After a gateway's failure it comes back.
+EDGE_EVENTS = ["move-vip", "rehash", "fail-gateway"]
 # The peer's traffic enters and leaves at ENTRY_HOST. SPARE_HOST has the second uplink, and is the target of migrations.
 ENTRY_HOST, REMOTE_HOST, SPARE_HOST = "n1", "n2", "n3"
 WORKLOAD_MTU = 1450
@@ -71,7 +73,7 @@ class Case:
     def problem(self):
         """Why this combination can't be built, or None."""
         choices = {"path": list(PEERS), "peer": PEERS.get(self.path), "family": [4, 6], "placement": ["local", "remote"],
-                   "filter": FILTERS, "event": EVENTS, "size": SIZES}
+                   "filter": FILTERS, "event": EVENTS + EDGE_EVENTS, "size": SIZES}
         for name, allowed in choices.items():
             if getattr(self, name) not in allowed:
                 return f"{name} must be one of {allowed}"
@@ -83,6 +85,12 @@ class Case:
             return "only workloads migrate"
         if self.event == "migrate-workload" and self.path == "container-port":
             return "containers don't migrate"
+        if self.event == "move-vip" and (self.path, self.peer) != ("lan-vip", "lan"):
+            return "only the LAN's clients follow a LAN VIP"
+        if self.event in ("rehash", "fail-gateway") and self.peer != "uplinks" and self.path != "bgp-vip":
+            return "the path has only one gateway"
+        if self.event == "fail-gateway" and self.placement == "local":
+            return "the workload would fail with its host"
         return None
 
     @property
@@ -115,10 +123,14 @@ class Case:
 def generate(seed):
     """One case for each combination of path, peer and event. The seed chooses the order and the other fields."""
     chance = random.Random(seed)
+    return _generate(chance, EVENTS) + _generate(chance, EDGE_EVENTS)
+
+
+def _generate(chance, events):
     cases = []
     for path, peers in PEERS.items():
         for peer in peers:
-            for event in EVENTS:
+            for event in events:
                 variants = [
                     Case(path, peer, family, placement, rules, event, size)
                     for family in (4, 6) for placement in ("local", "remote") for rules in FILTERS for size in SIZES]
@@ -129,12 +141,13 @@ def generate(seed):
 
 
 def in_rounds(cases):
-    """Groups cases that can share a cluster. A restart affects all cases of a round, so they must ask for the same one."""
+    """Groups cases that can share a cluster. A restart or an edge event affects a whole round, so its cases must ask for the same one."""
     open_rounds, rounds = {}, []
     for case in cases:
-        current = open_rounds.get(case.restarted_host)
+        shared = case.event if case.event in EDGE_EVENTS else case.restarted_host
+        current = open_rounds.get(shared)
         if current is None or len(current) == ROUND_SIZE:
-            current = open_rounds[case.restarted_host] = []
+            current = open_rounds[shared] = []
             rounds.append(current)
         current.append(case)
     return rounds

@@ -158,6 +158,8 @@ def _add_vip_objects(plan, tenant, router, addresses):
         settings = {"publish": True}
         addresses = [plan.pick("0.0.0.0", "::")]
     elif path == "bgp-vip":
+        if plan.case.event in ("rehash", "fail-gateway"):
+            settings["hosts"] = [ENTRY_HOST, SPARE_HOST]
         router["hostBgp"] = {"as": HOST_AS, "peers": [{"address": address, "as": UPSTREAM_AS} for address in ROUTER.values()]}
     tenant["pools"] = {"pool": {"members": [plan.workload]}}
     # YAML repeats the list of addresses by reference.

@@ -76,6 +76,12 @@ class SelvageSite(Site):
             self.lan.restart(host)
             self._wait_for_nodes()
             self._wait_for_sessions()
+        for plan in self._with_event("move-vip"):
+            self._move_vip(plan)
+        if self._with_event("rehash"):
+            self._enter_at(SPARE_HOST)
+        if self._with_event("fail-gateway"):
+            self._fail_entry_host()
 
     def close(self):
         self._end_capture_clients()
@@ -102,6 +108,39 @@ class SelvageSite(Site):
 
     def _with_event(self, event):
         return [plan for plan in self.plans if plan.case.event == event]
+
+    def _move_vip(self, plan):
+        tenant = manifest.manifest_of([plan])["tenants"][plan.tenant]
+        for vip in tenant["vips"].values():
+            vip["hosts"] = SPARE_HOST
+        self.lan.apply(manifest.as_text({"tenants": {plan.tenant: tenant}}))
+
+        def announcers():
+            return {host for row in self.lan.get(SPARE_HOST, f"/v1/vips?tenant={plan.tenant}")[1]["items"] for host in row["announcedBy"] or [None]}
+
+        wait_until(lambda: announcers() == {SPARE_HOST}, "the VIP's move")
+
+    def _enter_at(self, host):
+        """Changes the upstream router's next hop."""
+        for plan in self.plans:
+            if plan.case.path == "bgp-vip":
+                networks, via = [frontend.address for frontend in plan.frontends], host_address(int(host[1]), plan.family)
+            else:
+                networks, via = manifest.public_networks(plan), manifest.uplink_addresses(manifest.UPLINKS["uplinks"][host], 2)[plan.family]
+            metric = plan.pick(0, 1)
+            sh(self.router, "; ".join(f"ip route replace {network} via {via} metric {metric}" for network in networks))
+
+    def _fail_entry_host(self):
+        subprocess.run(["ip", "link", "set", f"to-{ENTRY_HOST}", "down"], check=True)
+        self.lan.kill(ENTRY_HOST)
+        self._enter_at(SPARE_HOST)
+        for host in self.lan.processes:
+            wait_until(lambda host=host: "down" in [tunnel["state"] for tunnel in self.lan.get(host, "/v1/node/tunnels")[1]], "the tunnel's failure")
+        subprocess.run(["ip", "link", "set", f"to-{ENTRY_HOST}", "up"], check=True)
+        self.lan.start(ENTRY_HOST)
+        self._wait_for_nodes()
+        self._wait_for_sessions()
+        self._enter_at(ENTRY_HOST)
 
     def _start_upstream(self):
         sessions = []

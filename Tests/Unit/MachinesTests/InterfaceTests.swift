@@ -119,24 +119,36 @@ import Wire
         #expect(try warnings("none").count == 2 && warnings("hosts").isEmpty)
     }
 
-    @Test(arguments: [1, 2]) func `a floating IP on one of several uplinks gets a warning`(count: Int) throws {
-        let uplinks = (1...count).map {
-            "u\($0): { host: h1, interface: e\($0), address: 10.9.\($0).2/30, peers: [{ address: 10.9.\($0).1, as: 2 }] }"
-        }
-        let topology = try draw(
+    @Test(
+        arguments: [
+            ("10.96.0.1", 80, "VIP t/v takes tcp port 80 away from VIP 10.96.0.1 of router t/r"),
+            ("192.0.2.1", 81, "VIP t/v takes tcp port 81 away from published port"),
+            ("0.0.0.0", 82, "published port of t/b/c takes tcp port 82 away from VIP t/v"),
+            ("10.96.0.1", 81, nil), ("10.96.0.2", 80, nil),
+        ] as [(String, Int, String?)])
+    func `a VIP object that overlaps with another frontend gets a warning`(address: String, port: Int, text: String?)
+        throws
+    {
+        var topology = try draw(
             """
             hosts: { h1: { address: 192.0.2.1 } }
             tenants:
               t:
-                bridges: { b: { subnet: 10.0.0.0/24 } }
+                bridges: { b: { subnet: 10.0.0.0/24, ports: { c: { host: h1, interface: c } } } }
+                pools: { p: {} }
                 routers:
                   r:
-                    bgp: { as: 1 }
                     links: [b]
-                    ports: { \(uplinks.joined(separator: ", ")) }
-                    floating: { 203.0.113.9: { target: 10.0.0.9, port: u1 } }
+                    outside: hosts
+                    vips: [{ address: 10.96.0.1, port: 70-80, pool: p }]
+                    publish: [{ port: 81, pool: p }]
+                vips: { v: { router: r, address: \(address), port: \(port), pool: p, publish: true } }
             """)
-        #expect(topology.warnings(of: ["t"]).count { $0.contains("floating IP 203.0.113.9") } == count - 1)
+        topology.ports[try #require(PortPath("t/b/c"))]?.published = [
+            PublishedPort(.tcp, ports: PortRange(82, 82), target: 80)
+        ]
+        let warnings = topology.warnings(of: ["t"]).filter { $0.contains("away from") }
+        #expect(warnings.map { $0.contains(text ?? "") } == (text == nil ? [] : [true]))
     }
 
     @Test func `addresses outside the subnet and an MTU beyond the tunnels get warnings`() throws {

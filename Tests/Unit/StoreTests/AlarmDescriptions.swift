@@ -405,8 +405,9 @@ extension Alarm.Kind {
             """
             * **Cause:** A [load balancer](../how-to/load-balancing.md) has no usable backend (pool member) in its \
             VIP's address family: members are missing, draining, administratively down, at weight 0, failing health \
-            checks or on unreachable hosts. The alarm covers a router's `vips` list and ports published to a pool, \
-            but not [standalone VIPs](../how-to/external-vips.md) such as those of Kubernetes Services. The alarm also \
+            checks, on ports that are down or on unreachable hosts. The alarm covers all VIPs and a router's published \
+            ports, but not a Kubernetes Service without endpoints. It also reports two frontends with the same address \
+            and port, of which only one gets the connections. And it \
             appears when automatic member selection reaches a limit: 1024 members per pool or 16,384 per tenant.
             * **Impact:** New connections are refused. BGP uplinks with `each` in their `announce` list withdraw the \
             VIP's individual route. At a member limit, additional workloads receive no connections.

@@ -10,7 +10,7 @@ package struct VIPRecord: Sendable {
     package var pool: Int32
     package var externalPool: Int32
     package var clients: [Prefix]
-    /// The hosts that publish it. Empty: all; `nil`: none.
+    /// The hosts that may announce it. Empty: all; `nil`: none.
     package var hosts: Set<String>?
 }
 
@@ -46,7 +46,7 @@ package struct VIPTables: Sendable {
             let record = VIPRecord(
                 path: path, port: vip.port, pool: poolIndex(vip.poolPath),
                 externalPool: poolIndex(vip.externalPoolPath), clients: vip.clients,
-                hosts: vip.isPublished ? vip.hosts : nil)
+                hosts: vip.isPublished && vip.isAnnounced ? vip.hosts : nil)
             let index = indexOfPath[path] ?? free.popLast() ?? Int32(records.count)
             if Int(index) == records.count { records.append(record) } else { records[Int(index)] = record }
             indexOfPath[path] = index
@@ -94,7 +94,7 @@ extension Fabric {
         }
     }
 
-    /// Whether a host has sent a request to a published VIP's own address.
+    /// Whether a host has sent a request to an announced VIP's own address.
     package func isExternal(_ request: ConnectionTuple, at port: PortIndex) -> Bool {
         ports[Int(port.value)].isOutside && translation(at: port).flatMap { vip(of: request, $0) }?.hosts != nil
     }

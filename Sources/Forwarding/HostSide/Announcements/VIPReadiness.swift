@@ -40,14 +40,19 @@ package struct VIPReadiness: Sendable {
 
     /// Returns whether the results may have changed.
     ///
-    /// - Parameter topology: resolved for the host.
-    package mutating func update(_ topology: Topology, isHealthy: (PoolMember, Pool, _ router: DevicePath) -> Bool)
+    /// - Parameters:
+    ///   - topology: resolved for the host.
+    ///   - rereadsAll: whether the health of any member may have changed.
+    package mutating func update(
+        _ topology: Topology, rereadsAll: Bool = false, isHealthy: (PoolMember, Pool, _ router: DevicePath) -> Bool
+    )
         -> Bool
     {
         let before = exchange(&vips, with: topology.vips.announced)
         let duePools = exchange(&pools, with: topology.pools.all).changes(to: pools).union(
             topology.pools.monitored.keys)
         var due = before.changes(to: vips)
+        if rereadsAll { due.formUnion(vips.keys) }
         for pool in duePools {
             due.formUnion(topology.vips.using(pool).filter { $0.externalPoolPath == pool }.map(\.path))
         }

@@ -15,7 +15,10 @@ extension Simulator {
     mutating func edge(of match: TranslationMatch, _ view: UnsafePointer<TranslationView>) -> IPAddress? {
         depend(on: TrackingScope.tag)
         depend(onServer: match.original.destination, view)
-        let eligible = fabric.vip(of: match.original, view)?.hosts ?? []
+        guard let eligible = fabric.vip(of: match.original, view)?.hosts else {
+            translating.externalReply = nil
+            return nil
+        }
         let hosts = scope.entryHosts.values.filter { eligible.isEmpty || eligible.contains($0.name) }
         let last = match.remoteEdge.flatMap { scope.hostsByOrigin[$0] }
         let preferred = [last, fabric.localHost].compactMap { name in hosts.first { $0.name == name } }
@@ -43,14 +46,14 @@ extension Simulator {
         return state.canReach(.host(host.name))
     }
 
-    /// Whether a reply that a client's entry has translated is from a published VIP's own address to a host.
+    /// Whether the packet goes to a host, from an announced VIP's address and port.
     mutating func isExternalReply(at port: PortIndex) -> Bool {
         guard portRecords[Int(port.value)].isOutside, let view = fabric.translation(at: port) else { return false }
         depend(on: view.pointee.router)
         guard !view.pointee.vips.isEmpty, readAddress(isSource: true, in: view.pointee.vips, of: view.pointee.router)
         else { return false }
         verdict.mask.include(.sourcePort)
-        return fabric.isExternal(key.tuple.reversed, at: port)
+        return hasPorts && fabric.isExternal(key.tuple.reversed, at: port)
     }
 
     /// Tells the host that the packet replies to an external client, although the host may never have seen that client.

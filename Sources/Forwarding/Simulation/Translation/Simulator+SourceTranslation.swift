@@ -33,7 +33,7 @@ extension Simulator {
             verdict.mask.includeSource(prefix: 128)
             if !translating.isRedirected || translating.isDirect,
                 let floating = view.pointee.floating(of: key.ipSource, port: place.outPort),
-                !floating.isOfOtherUplink || !keepsEarlierSource(place)
+                !floating.isOfOtherUplink || !keepsEarlierSource(view, place)
             {
                 depend(on: .direct(key.ipSource, zone: place.device))
                 if state.hasDirect(to: key.ipSource, zone: place.device), !translating.isLookedUp {
@@ -76,10 +76,16 @@ extension Simulator {
     }
 
     /// Versions up to 0.5 apply NAT rules at a floating IP's other uplinks. Their connections keep that source.
-    private mutating func keepsEarlierSource(_ place: FilterContext) -> Bool {
+    private mutating func keepsEarlierSource(_ view: UnsafePointer<TranslationView>, _ place: FilterContext) -> Bool {
         depend(on: TrackingScope.tag)
         if scope.hasOlderNodes { return true }
-        guard assumed == nil, hasPorts, key.ipFragment == FragmentKind.none else { return false }
+        guard hasPorts, key.ipFragment == FragmentKind.none, case .translate = run(view.pointee.sourceChain, place, 0)
+        else { return false }
+        guard assumed == nil else {
+            readAssumption()
+            return false
+        }
+        verdict.connectionTags.append(.translation(key.tuple, zone: place.device))
         for field in [FlowField.sourcePort, .destinationPort] { verdict.mask.include(field) }
         verdict.mask.includeDestination(prefix: 128)
         return state.translation(key.tuple, zone: place.device)?.side == .original

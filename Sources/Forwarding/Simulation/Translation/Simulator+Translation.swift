@@ -33,7 +33,7 @@ struct TranslationProgress {
     var quoteAtServer: ConnectionTuple?
     /// The index in the verdict of the first connection that the router's own chains read.
     var firstConnection: Int?
-    /// Whether a host has sent the packet to a published VIP's own address.
+    /// Whether a host has sent the packet to an announced VIP's own address.
     var isExternal = false
     /// The connection of such a client, if the packet is a reply or an ICMP error for it.
     var externalReply: TranslationMatch?

@@ -49,9 +49,12 @@ extension Topology {
         let atHostAddresses = vips.published.values.filter { $0.addresses.contains(where: hostAddresses.contains) }
             .flatMap(\.frontends).filter { !$0.isAtAllAddresses }
         let taken = RangeSet((onHosts + atHostAddresses).flatMap(\.ports).map { Int($0.first)..<Int($0.last) + 1 })
-        for vip in vips.published.values where taken.contains(Int(vip.port)) {
+        let byAddress = Dictionary(grouping: onHosts, by: \.address)
+        for vip in vips.published.values
+        where found.count < FrontendConflict.maxReported && taken.contains(Int(vip.port)) {
             for own in vip.frontends {
-                compare(own, onHosts)
+                let isOfHosts = own.isAtAllAddresses || own.address.map(hostAddresses.contains) == true
+                compare(own, isOfHosts ? onHosts : byAddress[own.address] ?? [])
                 if own.isAtAllAddresses { compare(own, atHostAddresses.filter { $0.vip != vip.path }) }
             }
         }

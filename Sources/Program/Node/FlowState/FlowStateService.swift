@@ -328,7 +328,8 @@ final class FlowStateService: NodeService, ReplicationSource {
         var differs = false
         let began = monotonicNanoseconds()
         // Send the same digests with each request. The first answer changes buckets, and new digests would leave these out.
-        let sums = table.question(isFull: isFull, now: monotonicNanoseconds())
+        let sums = table.question(
+            isFull: isFull, isFirst: isFull && !replication.hasCompared(with: peer), now: monotonicNanoseconds())
         repeat {
             guard let bytes = try? await rpc.call(id, PeerCalls.compareState, (cursor, sums)),
                 let answer = DroppedErrors.attempt("can't compare flow state", { try StateTable.read(answer: bytes) })

@@ -17,7 +17,7 @@ extension Agent {
     func frontendAlarms(_ stored: Topology) -> [Alarm] {
         let (inForce, downPorts) = (topology, downPorts)
         let failures = Failures(
-            hosts: reach().dead, addresses: Set(downPorts.flatMap { $0.addresses.map(\.address) + leases(at: $0.path) })
+            hosts: reach().dead, addresses: addresses(of: downPorts)
         )
         var unserved: [String: Alarm] = [:]
         for frontend in stored.routers.values.flatMap(\.frontends) + stored.vips.values.flatMap(\.frontends)

@@ -28,6 +28,7 @@ final class VIPService: NodeService {
         var routers: Set<DevicePath> = []
         /// What the candidacy follows from, besides the readiness.
         var basis = (accepted: Set<IPAddress>(), speakers: [DevicePath: HostBGP](), state: HostState())
+        var downAddresses: Set<IPAddress> = []
         var hasDecided = false
         var failures: (ports: [Alarm], announcements: [Alarm]) = ([], [])
     }
@@ -132,7 +133,12 @@ final class VIPService: NodeService {
 
     /// Updates health ports and candidacy. Returns whether the candidacy may have changed.
     private func assess(_ topology: Topology, _ progress: inout Progress, retries: Bool) -> Bool {
-        let hasChanged = progress.readiness.update(topology) { agent.works($0, in: $1, behind: $2, lost: []) }
+        let down = retries ? agent.addresses(of: agent.downPorts) : progress.downAddresses
+        let hasChanged = progress.readiness.update(topology, rereadsAll: down != progress.downAddresses) {
+            agent.works($0, in: $1, behind: $2, lost: [])
+                && (!down.contains($0.address) || agent.downPort(of: $0, behind: $2) == nil)
+        }
+        progress.downAddresses = down
         if hasChanged { progress.routers = Set(progress.readiness.offers.values.map(\.router)) }
         if hasChanged || retries && !progress.failures.ports.isEmpty {
             progress.failures.ports = progress.announcer.serve(
@@ -162,6 +168,10 @@ final class VIPService: NodeService {
         let ids = Set(live.map(\.id))
         guard progress.hasDecided || exchange.synchronize(with: ids) || now - progress.started > Self.startNanoseconds
         else { return false }
+        // The last run's rules still work, and BIRD still has its routes.
+        guard progress.hasDecided || host.hasSucceeded || now - progress.started > 3 * Self.startNanoseconds else {
+            return false
+        }
         progress.hasDecided = true
         let claims = exchange.claims
         progress.input.ranks = progress.liveness.lacksTunnels ? [:] : progress.candidacy.ranks

@@ -132,7 +132,8 @@ extension TrackingCluster {
         }
         var news: (own: Set<Tag>, theirs: Set<Tag>) = ([], [])
         do {
-            let question = own.table.question(isFull: isFull, now: now)
+            let question = own.table.question(
+                isFull: isFull, isFirst: isFull && !own.replication.hasCompared(with: other.id), now: now)
             let answer = try StateTable.read(answer: theirs.table.answer(question, from: 0, now: now))
             try own.table.merge(answer.rows, now: now, &news.own)
             for rows in own.table.offers(for: answer, now: now) { try theirs.table.merge(rows, now: now, &news.theirs) }
