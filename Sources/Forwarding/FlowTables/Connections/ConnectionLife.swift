@@ -217,6 +217,18 @@ public struct ConnectionLife: Sendable {
         return !wasShared && phase == .open && self.milestones != milestones
     }
 
+    /// Takes a later version of the row. If that only stands for a repeated SYN, the reply to the earlier SYN still counts.
+    ///
+    /// - Returns: whether other hosts must learn of that reply.
+    mutating func replace(by later: ConnectionLife) -> Bool {
+        let keepsReply =
+            phase == .opening && isAnswered && later.phase == .opening && !later.isAnswered
+            && used + 1_000_000_000 > later.used
+        self = later
+        if keepsReply { isAnswered = true }
+        return keepsReply
+    }
+
     /// Whether all hosts should know the connection. Without an answer, only hosts where the answer may arrive know it. Otherwise a
     /// flood of new connections would reach every host.
     package var isShared: Bool {

@@ -203,8 +203,12 @@ package struct ConnectionTable: ~Copyable {
             else { return .known }
             records.digest.remove(slot.pointee, now)
             let isNews = isOver || slot.pointee.tuple != tuple || tuple.ipProtocol == IPProtocol.tcp
+            if slot.pointee.tuple == tuple {
+                records.isLastDue = slot.pointee.life.replace(by: life)
+            } else {
+                slot.pointee.life = life
+            }
             slot.pointee.tuple = tuple
-            slot.pointee.life = life
             slot.pointee.stamp = stamp
             slot.pointee.entry = 0
             records.digest.add(slot.pointee, now)

@@ -218,7 +218,7 @@ package struct TranslationTable: ~Copyable {
             if stamp == slot.pointee.stamp {
                 records.isLastDue = slot.pointee.life.merge(milestones, used: used)
             } else {
-                slot.pointee.life = life
+                records.isLastDue = slot.pointee.life.replace(by: life)
                 slot.pointee.stamp = stamp
                 slot.pointee.entry = 0
             }

@@ -1,5 +1,6 @@
-// SPDX-License-Identifier: Apache-2.0
 import Agent
+// SPDX-License-Identifier: Apache-2.0
+import FlowState
 import TestSupport
 import Topology
 import Wire
@@ -98,7 +99,12 @@ extension TrackingWorld {
     /// A host's gossip fails for longer than a barrier waits, and a workload leaves it meanwhile.
     private func partition(_ host: FlowHost, evacuating machine: PortPath) {
         guard !machine.isOutside, let other = cluster.hosts.first(where: { $0 !== host }) else { return }
-        excuseUnreplicated(on: host, outside: [host]) { $0.client == machine || $0.seen?.port == machine }
+        excuseUnreplicated(on: host, outside: [host]) { one in
+            // A node that has just crashed may have yet to fetch the only copy from that host.
+            let node = cluster.host(of: one.client).flatMap { $0 === host ? nil : $0.node }
+            return one.client == machine || one.seen?.port == machine
+                || node?.replication.hasCompared(with: host.id) == false
+        }
         cluster.cutOff = host
         rebind(machine, host: other.name)
         cluster.wait(milliseconds: 1200)
