@@ -32,7 +32,7 @@ class Site(ServerPool):
             sh(lan.places[host], f"ip link set isp{n} up")
             sh(self.client, f"ip link set eth{n} up mtu 1450; " + "; ".join(f"ip address add {own} dev eth{n} nodad" for own in interfaces(10 + n, 2)))
             edge["ports"][f"up{n}"] = {"host": host, "interface": f"isp{n}", "address": interfaces(10 + n, 1)}
-            edge["routes"] += [{"to": to, "via": address(10 + n, 2, family)} for to, family in zip(subnets(3), FAMILIES) if n in exits]
+            edge["routes"] += [{"to": to, "via": address(10 + n, 2, family)} for to, family in zip(("0.0.0.0/0", "::/0"), FAMILIES) if n in exits]
         self.shop["pools"]["www"]["members"] = [{"workload": "b2/server1"}]
         self.shop["routers"]["gw"] = {
             "links": [{"bridge": "b2"}, {"router": "provider/edge", "address": interfaces(7, 2), "peer": interfaces(7, 1)}],

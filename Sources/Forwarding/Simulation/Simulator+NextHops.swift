@@ -21,6 +21,8 @@ extension Simulator {
             on:
                 bits < Tag.routeBits(source.family)
                 ? .wideRoutes(router: router.tag) : .routes(router: router.tag, near: source))
+        // Such as a pool member's reply before NAT, whose source only the default routes cover.
+        guard routes.contains(where: { fabric.routing.routes[$0].port == port }) else { return }
         // The server's entry names the port, which is as good. A path without other state gets no entries, and comes here again.
         if routes.count > 1, assumed != nil, assumed?.role != .reply, port == ingressPort,
             soleRoute(by: port, among: routes) != nil
