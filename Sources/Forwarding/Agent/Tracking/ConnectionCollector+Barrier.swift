@@ -194,7 +194,11 @@ extension ConnectionCollector {
     private func rank(of record: StoredRecord, isOutdated: Bool) -> Int {
         let claim = state.record(EntryKey(owner: record.value.server, record.value.delivered))?.value
         if let claim, claim.isClaim, claim.claimant == record.value.claimant { return 3 }
-        return record.value.phase.isAnswered ? 2 : isOutdated ? 1 : 0
+        if record.value.phase.isAnswered { return 2 }
+        guard isOutdated else { return 0 }
+        // The owner of a half-closed connection may have missed its end, so the newer record wins against that.
+        let rival = state.liveRecord(of: record.value.delivered.reversed, sentBy: record.value.server)
+        return rival?.value.phase == .closing ? 2 : 1
     }
 
     /// Whether the owner has given a record's translated tuple to a later connection.
