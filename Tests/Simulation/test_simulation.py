@@ -12,11 +12,15 @@ FLOW_SEEDS = int(os.environ.get("FLOW_SEEDS", by_depth(30, 1000)))
 SHORT_RUNS = {"raft": 100, "flows": 4, "keys": 50, "tracking": 4}
 ALL_RUNS = {"raft": SEEDS, "flows": FLOW_SEEDS, "keys": SEEDS, "tracking": by_depth(1, 2) * FLOW_SEEDS}
 MUTANT_RUNS = {"raft": 20_000, "flows": 1000, "keys": 1000, "tracking": 100}
-# Known defects. `--tracking --replay SEED` shows each. Almost any change to tracking gives a seed another run.
+# Known defects. `--tracking MODE --replay SEED` shows each. Almost any change to tracking gives a seed another run.
 FAILING_TRACKING_SEEDS = [
-    800941,  # An ICMP error follows an expired record, which outranks its owner's newer, unanswered one.
-    801424,  # Just after a flush, a finished connection's rows translate its successor's SYN-ACK.
-    801508,  # A session that is idle for nearly its lifetime isn't restored after its owner's crash.
+    ("--dense", 1220),  # A restore prolongs an idle UDP entry, which then takes its tuple back from a later session.
+    ("--dense", 1465),  # A fragmented reply follows the rows of an earlier session that never had a reply.
+    ("--dense", 2182),  # Just after a crash, a hand-over's record reaches the server's host late, and datagrams are lost.
+    ("--dense", 2731),  # A host refuses the rows that a workload makes within milliseconds of replacing another.
+    ("--edges", 195),  # A flush loses a young connection whose predecessor has a record at another edge.
+    ("--edges", 253),  # A connection moves to an edge that still has state of its predecessor.
+    ("--edges", 275),  # The same, within seconds.
 ]
 
 
@@ -41,9 +45,15 @@ def test_further_seeds(model):
 
 @mark.long
 @mark.xfail(strict=True)
-@mark.parametrize("seed", FAILING_TRACKING_SEEDS)
-def test_known_tracking_defect_is_fixed(seed):
-    search("tracking", seed, 1)
+@mark.parametrize(("mode", "seed"), FAILING_TRACKING_SEEDS)
+def test_known_tracking_defect_is_fixed(mode, seed):
+    simulate("tracking", mode, "--from", seed, "--seeds", 1)
+
+
+@mark.parametrize("mode", ["--dense", "--edges"])
+def test_tracking_mode(mode):
+    """Only fixed seeds, while these modes have known defects."""
+    simulate("tracking", mode, "--from", 1, "--seeds", 10)
 
 
 @mark.long
