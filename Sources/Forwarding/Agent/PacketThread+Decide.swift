@@ -58,7 +58,7 @@ extension PacketThread {
             if holdsForState(packet, at: port, attempt, asksAgain: need != .nothing) { return false }
             if need.isRequired, simulator.verdict.wait == nil { simulator.refuse(.notCaughtUp) }
         }
-        if comesTooEarly(packet.key) || refusesNewConnections && simulator.verdict.beginsConnection {
+        if comesTooEarly(packet.key, at: port) || refusesNewConnections && simulator.verdict.beginsConnection {
             simulator.refuse(.notCaughtUp)
         }
         var simulations = 1

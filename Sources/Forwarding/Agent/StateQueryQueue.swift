@@ -201,16 +201,11 @@ extension PacketThread {
         simulator.verdict.learned.contains { learned in if case .lease = learned { true } else { false } }
     }
 
-    /// Whether the last simulated packet needs state that another host may have, while one of them restarts. Its sender
+    /// Whether the last simulated packet needs state that another host may have, while that restarts or stalls. Its sender
     /// repeats it.
-    func comesTooEarly(_ key: FlowKey) -> Bool {
+    func comesTooEarly(_ key: FlowKey, at port: PortIndex) -> Bool {
         guard let replication = epoch.replication else { return false }
-        // A SYN-ACK without its NAT would make the client reset the connection.
-        if key.trackingMatch?.label.isReservation == true, key.ipProtocol == IPProtocol.tcp,
-            key.tcpFlags & 0x12 == 0x12, !simulator.verdict.outputs.isEmpty, lacksState
-        {
-            return true
-        }
+        if lacksKnownTranslation(key, at: port) { return true }
         // The first table to arrive may have the rows of an earlier connection with the same ports.
         if key.trackingMatch?.label.isReservation == true, !key.isSYN, !isCaughtUp, contradictsReservation(key) {
             return true

@@ -50,8 +50,32 @@ extension PacketThread {
         let hasSuccessor =
             successor?.value.isOwnedByEntry == true && successor?.used ?? 0 > state.life(of: use)?.used ?? 0
         guard isEnding || hasSuccessor else { return false }
-        simulator.noteMissing(.translation(use.original, zone: use.zone))
+        for use in simulator.verdict.translations { simulator.noteMissing(.translation(use.original, zone: use.zone)) }
         return true
+    }
+
+    /// Whether the last simulated TCP segment would leave without its connection's NAT, although an entry or a record tells of one.
+    /// Its receiver would reset the connection. A stalled host may take longer to send the rows than a packet waits.
+    func lacksKnownTranslation(_ key: FlowKey, at port: PortIndex) -> Bool {
+        guard key.ipProtocol == IPProtocol.tcp, !simulator.verdict.outputs.isEmpty, lacksState || picksUp(key) else {
+            return false
+        }
+        guard let match = key.trackingMatch, match.isReply, !match.label.isClient else {
+            // The record of a hand-over has overtaken its rows.
+            return simulator.verdict.translations.contains { use in
+                guard use.isNew, let record = state.liveRecord(of: use.original, in: use.zone) else { return false }
+                return record.value.label.isReservation && now < record.used + AgentLimits.youngSessionNanoseconds
+            }
+        }
+        if match.label.isReservation, key.tcpFlags & TCPFlags.syn != 0 { return true }
+        // Some routers look up replies that they have never translated.
+        if simulator.verdict.translations.contains(where: { !$0.isNew }) { return false }
+        if match.label.isReservation { return true }
+        guard epoch.tracking.hasRecords, match.label.peer != 0 else { return false }
+        guard let record = state.liveRecord(of: key.tuple, sentBy: epoch.fabric.trackingID(of: port)) else {
+            return simulator.verdict.connections.allSatisfy(\.isNew)
+        }
+        return record.rows.contains { if case .translation = $0 { true } else { false } }
     }
 
     /// The ports by which a packet's sender may have come in before.
