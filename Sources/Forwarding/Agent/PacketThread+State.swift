@@ -25,6 +25,11 @@ extension PacketThread {
             peers.append(peer)
         }
         let fabric = epoch.fabric
+        func addPeers(of port: PortIndex) {
+            for peer in fabric.failoverPeers(of: port) where fabric.ports[Int(peer.value)].attachment == .remote {
+                add(HostIndex(fabric.ports[Int(peer.value)].host))
+            }
+        }
         for output in simulator.verdict.outputs {
             switch output.destination {
             case .remote(let host, let key):
@@ -35,13 +40,13 @@ extension PacketThread {
             }
         }
         if fabric.hasStandIns, let port = simulator.ingress { fabric.standIns(of: port).forEach(add) }
-        // The client may use the same source port through another gateway before the first reply.
-        if let use = simulator.verdict.translations.first, use.isNew, use.keepsSource,
-            let port = simulator.ingress
-        {
-            for peer in fabric.failoverPeers(of: port) where fabric.ports[Int(peer.value)].attachment == .remote {
-                add(HostIndex(fabric.ports[Int(peer.value)].host))
-            }
+        // The client may use the same source port through another gateway before the first reply, or move there.
+        if simulator.verdict.translations.first?.keepsSource == true, let port = simulator.ingress {
+            addPeers(of: port)
+        }
+        // Another uplink may still have a flow for the replies of an earlier connection with the same ports, and would never ask.
+        if simulator.verdict.readsRows, let exit = simulator.receiver, fabric.ports[Int(exit.value)].isRouter {
+            addPeers(of: exit)
         }
         return peers
     }

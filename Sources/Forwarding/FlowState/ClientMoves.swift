@@ -11,6 +11,8 @@ package final class ClientMoves: Sendable {
     package struct News: Sendable {
         /// This host's entries whose connections other hosts have handed to rows.
         package var takeovers: Set<EntryKey> = []
+        /// TCP connections that servers have accepted through other hosts' edges.
+        package var accepted: [EntryKey] = []
         /// The client prefixes that may have gained an owner.
         package var prefixes: Set<Tag> = []
     }
@@ -43,6 +45,9 @@ package final class ClientMoves: Sendable {
                 new.host != old.host
             {
                 state.news.takeovers.insert(key)
+            }
+            if let new, new.isAcceptedAtEdge, old?.isAcceptedAtEdge != true, new.host != state.localHost {
+                state.news.accepted.append(key)
             }
             for prefix in added {
                 let owners = state.owners[prefix] ?? Owners()
@@ -88,4 +93,8 @@ package final class ClientMoves: Sendable {
     package func formerPort(of station: Tag) -> Tag? { state.withLock { $0.formerPorts[station] } }
 
     package func takeNews() -> News { state.withLock { exchange(&$0.news, with: News()) } }
+}
+
+extension EntryRecord {
+    var isAcceptedAtEdge: Bool { hasNamedEdge && (phase == .synReceived || phase == .open) }
 }

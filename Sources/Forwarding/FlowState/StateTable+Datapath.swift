@@ -112,6 +112,14 @@ extension StateTable {
         entries.entry(secondaryKey: EntryKey.secondaryKey(of: tuple, in: device)).map(StoredRecord.init)
     }
 
+    /// Another live record whose requests reach a connection's first device with the same tuple.
+    package func rival(of record: StoredRecord) -> StoredRecord? {
+        guard let row = record.rows.first else { return nil }
+        let key = EntryKey.secondaryKey(of: row.tuple, in: row.zone)
+        let rows = [entries.entry(secondaryKey: key), entries.runnerUp(secondaryKey: key)]
+        return rows.compactMap(\.self).first { $0.key != record.key }.map(StoredRecord.init)
+    }
+
     package func owner(of tuple: ConnectionTuple, in device: Tag) -> Tag? {
         liveRecord(of: tuple, in: device)?.key.owner
     }

@@ -68,7 +68,8 @@ package final class StateTable: FlowStateView {
         entries = LearnedRows(replicationLog, shortages, ended: ended) { [entryCounts, clientMoves] key, old, new in
             if let old, let new,
                 (old.isOwnedByEntry, old.host, old.charged) == (new.isOwnedByEntry, new.host, new.charged),
-                old.path == new.path, old.traits == new.traits, old.phase.hasEnded == new.phase.hasEnded
+                old.path == new.path, old.traits == new.traits, old.phase.hasEnded == new.phase.hasEnded,
+                old.isAcceptedAtEdge == new.isAcceptedAtEdge
             {
                 return
             }

@@ -31,6 +31,27 @@ extension ConnectionCollector {
         }
     }
 
+    /// Removes the half-closed entries whose clients have just opened the same tuple at another edge. Their end was missed, and
+    /// their successors may move here.
+    func removePredecessors(of accepted: [EntryKey], now: UInt64) {
+        let predecessors = accepted.compactMap(state.record).compactMap { successor -> EntryKey? in
+            guard now < successor.used + 2 * Self.barrierNanoseconds, let old = state.rival(of: successor),
+                old.key.tuple == successor.key.tuple, old.value.phase == .closing, old.stamp < successor.stamp
+            else { return nil }
+            return old.key
+        }
+        if predecessors.isEmpty { return }
+        withBatch(now) { batch in
+            let zones = batch.view.zonesByTrackingID(batch.view.keys.keys)
+            for key in predecessors {
+                guard let zone = zones[key.owner], let entry = tracker.find(key.tuple, in: zone, now: now),
+                    entry.label.isClient, !entry.label.isReservation, entry.phase == .closing
+                else { continue }
+                remove(entry, &batch)
+            }
+        }
+    }
+
     /// Whether the client has since opened a TCP connection with the same tuple at another edge.
     func hasSuccessorElsewhere(_ entry: DatapathConnection, _ key: EntryKey, _ record: EntryRecord) -> Bool {
         guard key.tuple.ipProtocol == IPProtocol.tcp, let row = record.path.rows(after: key.tuple).first,

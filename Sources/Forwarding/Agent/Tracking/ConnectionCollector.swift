@@ -205,6 +205,7 @@ package final class ConnectionCollector: Sendable {
             if isIdle { return now + 8 * Self.stepInterval }
             publishYoung(&progress, now: now)
             followTakeovers(moves.takeovers, now: now)
+            removePredecessors(of: moves.accepted, now: now)
             if !moves.prefixes.isEmpty { post(.invalidate(moves.prefixes)) }
             if now >= progress.nextSweep, !omissions.contains(.sweeps) {
                 let isDue = view.withLock { exchange(&$0.needsReview, with: false) } || now >= progress.nextReview
