@@ -9,7 +9,7 @@ import Wire
 /// first merges them and offers its own rows of those buckets.
 ///
 /// Buckets that just changed are left out, because their rows may still be in transit. So are rows near their end,
-/// which hosts remove at different times. A full comparison includes both.
+/// which hosts remove at different times. A full comparison includes the former, and a node's first one both.
 extension StateTable {
     /// Stands in the place of a kind of rows. Earlier versions skip kinds that they don't know.
     private static var firstComparisonMarker: UInt8 { 0xff }

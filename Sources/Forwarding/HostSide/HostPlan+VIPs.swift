@@ -4,7 +4,7 @@ import Netlink
 import Topology
 import Wire
 
-/// Published VIP objects. The host translates each to its entry port, by maps.
+/// Published VIP objects. The host translates each to its entry port, by maps. Announced ones need that only for its own clients.
 extension HostPlan {
     mutating func addVIPs(after previous: HostPlan?) {
         if let previous { vips = previous.vips }

@@ -25,7 +25,7 @@ package struct HostPlan: Sendable {
     package private(set) var policy = EgressPolicy()
     package private(set) var exposure = Exposure.blank
     package internal(set) var issues: [Issue] = []
-    /// The addresses of VIPs with `announce` that the rules translate, and that no host has.
+    /// The addresses of VIPs with `announce` that the rules accept, and that no host has.
     package internal(set) var announceable: Set<IPAddress> = []
     /// The purpose of each pair in words, by its bound end.
     package internal(set) var descriptions: [String: String] = [:]
