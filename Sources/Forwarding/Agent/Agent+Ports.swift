@@ -39,6 +39,26 @@ extension Agent {
         }
     }
 
+    /// The windows of ports that busy clients could borrow, by pool. They count as requested from now on.
+    @available(*, noasync)
+    package func takeWindowDemand() -> [(pool: String, windows: [UInt16])] {
+        let wanted = state.withPorts { $0.takeWantedWindows() }
+        if wanted.isEmpty { return [] }
+        let (names, topology) = translatingRouters
+        return wanted.compactMap { key, windows in
+            guard let router = names[key.zone].flatMap({ topology.routers[$0] }) else { return nil }
+            let ranges = Agent.ports(of: key.address, router)
+            return (
+                PortBlock.pool(key.address, of: router.path), windows.filter { PortLoan.spares(ranges, window: $0) }
+            )
+        }
+    }
+
+    /// Keeps windows for loans. Call this before requesting their blocks.
+    package func setAside(_ windows: [UInt16], of pool: String) {
+        if let key = Agent.key(of: pool) { state.withPorts { $0.setAside(windows, of: key) } }
+    }
+
     /// Sets the blocks that this host owns, by pool. It owns no others.
     package func setPortBlocks(_ blocks: [String: [UInt32]]) {
         let now = monotonicNanoseconds()
@@ -87,7 +107,7 @@ extension Agent {
             ports.forgetExhausted(before: now &- min(now, AgentLimits.exhaustedNanoseconds))
             return ports.takeIdle(
                 before: now &- min(now, AgentLimits.idlePortsNanoseconds), scarce: Set(scarce),
-                before: now &- min(now, AgentLimits.scarcePortsNanoseconds)
+                before: now &- min(now, AgentLimits.scarcePortsNanoseconds), isLent: state.isInLentWindow
             ) { needed.contains($0) }
         }
         return idle.compactMap { key, blocks in
@@ -103,6 +123,12 @@ extension Agent {
     /// Range of the blocks that a router's rules can use for an address.
     private static func blocks(of address: IPAddress, _ router: Router?, in topology: Topology) -> Range<UInt32>? {
         guard let router, topology.translates(router) else { return nil }
+        let all = ports(of: address, router).map(PortBlock.blocks)
+        return (all.map(\.lowerBound).min() ?? 0)..<(all.map(\.upperBound).max() ?? PortBlock.count)
+    }
+
+    /// The port ranges of the rules that translate to an address.
+    private static func ports(of address: IPAddress, _ router: Router) -> [PortRange] {
         var ranges: [PortRange] = []
         for rule in router.translation.rules {
             switch rule.action {
@@ -115,9 +141,7 @@ extension Agent {
             }
         }
         // Packets that leave by their ingress port are masqueraded without a rule.
-        if ranges.isEmpty { ranges = [.translation] }
-        let all = ranges.map(PortBlock.blocks)
-        return (all.map(\.lowerBound).min() ?? 0)..<(all.map(\.upperBound).max() ?? PortBlock.count)
+        return ranges.isEmpty ? [.translation] : ranges
     }
 
     /// Addresses of a router that this host is likely to translate sources to.

@@ -139,8 +139,9 @@ extension PacketThread {
     /// Flows of closed connections go sooner.
     private func isIdle(_ record: borrowing FlowRecord) -> Bool {
         // A flow that serves many tracked connections always has flags of some that ended.
-        let flags = record.sample.trackingMatch == nil ? record.statistics.tcpFlags : 0
-        var limit = AgentLimits.idleNanoseconds
+        let flags = record.sample.trackingMatch == nil && !record.isWide ? record.statistics.tcpFlags : 0
+        // A client returns to a range of source ports only after it has used all others.
+        var limit = record.isWide ? AgentLimits.busyNanoseconds : AgentLimits.idleNanoseconds
         if flags & TCPFlags.fin != 0 { limit = AgentLimits.idleEndedNanoseconds }
         if flags & TCPFlags.rst != 0 { limit = AgentLimits.idleResetNanoseconds }
         return !record.isStanding && !record.isPermanent

@@ -42,6 +42,7 @@ extension PacketThread {
         if !simulator.verdict.missed.isEmpty || simulator.verdict.lacksNextHop, receivesRows() {
             simulate(packet, at: port)
         }
+        if let request = simulator.wantedLoan { lendPorts(for: request, packet, at: port) }
         reservedLabel = nil
         defer { if !simulator.takenPorts.isEmpty { simulator.takenPorts = [] } }
         let hasDoubtfulRows = doubtsRows(packet.key, at: port)
@@ -210,6 +211,7 @@ extension PacketThread {
             if simulator.ruleSteps > AgentLimits.freeRuleSteps { chargeRuleSteps(at: port) }
             simulator.maxRuleSteps = SimulationLimits.ruleSteps
         }
+        simulator.wantedLoan = nil
         simulator.isSenderBusy = packet.key.recirculationID != 0 && isBusy(port, packet.key)
         let bytes = UnsafeRawBufferPointer(packet.bytes)
         let simulated = SimulatedPacket(

@@ -271,7 +271,7 @@ extension PacketThread {
     }
 
     /// Tunnel probes notice a failed host seconds before replication does.
-    private var reachablePeers: [PeerID] {
+    var reachablePeers: [PeerID] {
         let hosts = epoch.fabric.hosts
         return hosts.indices.filter { state.canReach(hosts[$0].tag) }.compactMap {
             epoch.peer(of: HostIndex(Int32($0)))

@@ -57,6 +57,12 @@ extension Fabric {
         }.map { PortIndex($0) }
     }
 
+    /// The tag of a port's bridge or router.
+    package func device(of port: PortIndex) -> Tag {
+        let record = ports[Int(port.value)]
+        return record.isRouter ? routers[Int(record.device)].tag : bridges[Int(record.device)].tag
+    }
+
     /// Stands for all tagged VLANs in ``arrivals``.
     package static let anyTag: UInt16 = 0xffff
 

@@ -207,7 +207,7 @@ final class EntryCounts: Sendable {
 }
 
 extension Dictionary where Value == Int {
-    fileprivate mutating func add(_ change: Int, to key: Key) {
+    mutating func add(_ change: Int, to key: Key) {
         let count = self[key, default: 0] + change
         self[key] = count > 0 ? count : nil
     }

@@ -70,6 +70,7 @@ extension LearnedKey {
         case .group: .groups
         case .route: .routes
         case .entry: .records
+        case .loan: .loans
         }
     }
     static func validity(_ value: Value) -> UInt64? { nil }

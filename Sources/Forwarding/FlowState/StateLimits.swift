@@ -65,6 +65,11 @@ package enum StateLimits {
     static let comparedUnansweredRows = 2048
     /// Known translated connections.
     package static let translations = 524_288
+    /// Groups of SNAT ports that busy clients have borrowed. An address has up to 62.
+    package static let loans = 65_536
+    package static let loansPerRouter = 4096
+    /// Lifetime of such a loan after its last new connection. It exceeds a server's TIME-WAIT.
+    package static let loanLifetimeNanoseconds: UInt64 = 180_000_000_000
     /// The latest packets whose fragments can be translated.
     package static let fragments = 16_384
     /// Time for which a packet's first fragment is remembered at least, if there is room. It matches the reassembly timeout (RFC 8200 section 4.5).

@@ -30,7 +30,7 @@ extension StateTable {
             return affinities.shortage(
                 for: AffinityKey(client: choice.client, pool: choice.pool),
                 .init(member: choice.member, seconds: choice.seconds))
-        case .balance, .fragment: return nil
+        case .balance, .loan, .fragment: return nil
         }
     }
 

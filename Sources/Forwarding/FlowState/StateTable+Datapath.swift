@@ -1,6 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// SPDX-License-Identifier: Apache-2.0
-// SPDX-License-Identifier: Apache-2.0
 import FlowTables
 import Linux
 import Synchronization
@@ -154,6 +152,8 @@ extension StateTable {
         var keys: [EntryKey] = []
         if let before, record(before.key)?.stamp != before.stamp { keys.append(before.key) }
         if let live, live.value.label.isReservation || !query.handsOver { keys += published + [live.key] }
+        // Records name no port for an end without an entry.
+        if live == nil, !query.handsOver { keys += published }
         for (index, key) in keys.enumerated() where !keys[..<index].contains(key) {
             entries.write(key, now: now, into: &out)
         }

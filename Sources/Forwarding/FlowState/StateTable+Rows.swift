@@ -79,6 +79,9 @@ extension StateTable {
                 let filtered = connections.match(ConnectionKey(tuple: record.original, zone: key.zone), now: now)
                 connections.write(filtered, now, into: &out)
             } else if kind == .translation {
+                // The packet may reply to a port whose loan the requester has missed.
+                let (address, port) = (key.tuple.destination, key.tuple.destinationPort)
+                loans.write(LoanKey(group: .init(router: key.zone, address: address, port: port)), now: now, into: &out)
                 unknown.insert(.translation(key.tuple, zone: key.zone))
             } else {
                 // Later fragments ask for any connection of two addresses. Such rows are on their way to the requester already.

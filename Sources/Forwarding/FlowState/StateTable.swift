@@ -25,7 +25,9 @@ package final class StateTable: FlowStateView {
     let groups: LearnedRows<GroupKey>
     let routes: LearnedRows<RouteKey>
     let entries: LearnedRows<EntryKey>
+    let loans: LearnedRows<LoanKey>
     let entryCounts = EntryCounts()
+    let lentPorts = LentPorts()
     package let clientMoves = ClientMoves()
     let entryQueries = Hook<@Sendable (EntryQuery) -> [EntryKey]>()
     let recordRequestNews = Hook<@Sendable () -> Void>()
@@ -57,7 +59,9 @@ package final class StateTable: FlowStateView {
         seed: UInt64 = .random(in: .min ... .max), onPortsWanted: @escaping @Sendable () -> Void = {}
     ) {
         connections = ConnectionRows(replicationLog, shortages, ended, seed: seed)
-        translations = TranslationRows(replicationLog, shortages, ended, seed: seed, onPortsWanted: onPortsWanted)
+        translations = TranslationRows(
+            replicationLog, shortages, ended, lentPorts, seed: seed, onPortsWanted: onPortsWanted)
+        loans = LearnedRows(replicationLog, shortages, changed: lentPorts.noteLoan)
         stations = LearnedRows(replicationLog, shortages, bounds, changed: clientMoves.noteStation)
         neighbors = LearnedRows(replicationLog, shortages, bounds)
         affinities = LearnedRows(replicationLog, shortages, ended: ended)
@@ -65,7 +69,8 @@ package final class StateTable: FlowStateView {
         healths = LearnedRows(replicationLog, shortages)
         groups = LearnedRows(replicationLog, shortages)
         routes = LearnedRows(replicationLog, shortages) { [routeNews] key, _, _ in routeNews.add(key) }
-        entries = LearnedRows(replicationLog, shortages, ended: ended) { [entryCounts, clientMoves] key, old, new in
+        entries = LearnedRows(replicationLog, shortages, ended: ended) {
+            [entryCounts, lentPorts, clientMoves] key, old, new in
             if let old, let new,
                 (old.isOwnedByEntry, old.host, old.charged) == (new.isOwnedByEntry, new.host, new.charged),
                 old.path == new.path, old.traits == new.traits, old.phase.hasEnded == new.phase.hasEnded,
@@ -75,6 +80,8 @@ package final class StateTable: FlowStateView {
             }
             entryCounts.change(key, old, by: -1)
             entryCounts.change(key, new, by: 1)
+            lentPorts.change(key, new, by: 1)
+            lentPorts.change(key, old, by: -1)
             clientMoves.noteRecord(key, from: old, to: new)
         }
         ended.hasRecord.set { [unowned entries] row in
@@ -96,6 +103,7 @@ package final class StateTable: FlowStateView {
         case .group: groups
         case .route: routes
         case .entry: entries
+        case .loan: loans
         }
     }
 
@@ -253,6 +261,7 @@ package final class StateTable: FlowStateView {
         case .translation(let use, let flags):
             learn(use, flags, owner, now, &newEntries)
         case .balance(let choice): learn(choice, now, &newEntries)
+        case .loan(let loan): learn(loan, now, &newEntries)
         case .fragment(let name, let zone, let tuple): translations.learn(name, zone: zone, tuple, now: now)
         case .mac(let mac, let vlan, let bridge, let port):
             stations.learn(StationKey(mac: mac, vlan: vlan, bridge: bridge), port, now: now, &newEntries)

@@ -23,15 +23,17 @@ final class TranslationRows: TrackedRows {
     let ended: EndedRows
     private let replicationLog: ReplicationLog
     private let shortages: Shortages
+    private let lentPorts: LentPorts
     private let onPortsWanted: @Sendable () -> Void
 
     init(
-        _ replicationLog: ReplicationLog, _ shortages: Shortages, _ ended: EndedRows, seed: UInt64,
-        onPortsWanted: @escaping @Sendable () -> Void
+        _ replicationLog: ReplicationLog, _ shortages: Shortages, _ ended: EndedRows, _ lentPorts: LentPorts,
+        seed: UInt64, onPortsWanted: @escaping @Sendable () -> Void
     ) {
         self.replicationLog = replicationLog
         self.shortages = shortages
         self.ended = ended
+        self.lentPorts = lentPorts
         state = Mutex(
             State(
                 table: TranslationTable(
@@ -44,10 +46,27 @@ final class TranslationRows: TrackedRows {
     /// Chooses an address and port for a source.
     func source(for request: SourceRequest) -> SourceChoice {
         let (choice, isWanting) = state.withLock { state in
-            (state.table.choose(request), state.table.ports.isWanting)
+            var choice = state.table.choose(request)
+            // An earlier run, or the blocks' last owner, may have lent the port.
+            while case .found(let address, let port) = choice,
+                case let group = PortLoan.Group(router: request.zone, address: address, port: port),
+                lentPorts.containsWindow(of: group)
+            {
+                state.table.ports.setAside([group.window], of: .init(zone: request.zone, address: address))
+                choice = state.table.choose(request)
+            }
+            return (choice, state.table.ports.isWanting)
         }
         if isWanting { onPortsWanted() }
         return choice
+    }
+
+    func proposeLoan(for request: SourceRequest) -> PortLoan? {
+        let (loan, isWanting) = state.withLock { state in
+            (state.table.chooseLoan(for: request, isTaken: lentPorts.contains), state.table.ports.isWanting)
+        }
+        if isWanting { onPortsWanted() }
+        return loan
     }
 
     /// Records a packet of a translated connection, or several packets that a flow carried.

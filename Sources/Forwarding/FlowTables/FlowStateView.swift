@@ -17,6 +17,11 @@ package protocol FlowStateView: AnyObject, Sendable {
     func source(for request: SourceRequest) -> SourceChoice
     /// Chooses the source port of a new connection whose source address stays; `nil` if none is free.
     func sourcePort(keeping tuple: ConnectionTuple, of original: ConnectionTuple, zone: Tag) -> UInt16?
+    func loan(of group: PortLoan.Group) -> PortLoan?
+    /// Whether any router may have lent a port of an address.
+    func isLent(_ port: UInt16, of address: IPAddress) -> Bool
+    /// The loan that has a connection's source port.
+    func loan(for request: SourceRequest) -> PortLoan?
     /// Tuple of a packet's first fragment in a router.
     func fragment(_ name: FragmentName, zone: Tag) -> ConnectionTuple?
     /// Number of turns that a pool has taken on this host, plus a start value that differs by host.
@@ -73,6 +78,9 @@ extension FlowStateView {
         tuple.sourcePort
     }
     package func source(for request: SourceRequest) -> SourceChoice { .exhausted }
+    package func loan(of group: PortLoan.Group) -> PortLoan? { nil }
+    package func loan(for request: SourceRequest) -> PortLoan? { nil }
+    package func isLent(_ port: UInt16, of address: IPAddress) -> Bool { false }
     package func turn(of pool: Tag) -> UInt64 { 0 }
     package func connections(to address: IPAddress, port: UInt16, ipProtocol: UInt8, zone: Tag) -> Int { 0 }
     package func hasDirect(to address: IPAddress, zone: Tag) -> Bool { false }

@@ -14,6 +14,8 @@ package enum Learned: Sendable, Hashable {
     case translation(TranslationUse, flags: UInt16)
     /// A pool member was chosen for a connection that the datapath tracks.
     case balance(BalanceChoice)
+    /// A connection was opened with lent SNAT ports.
+    case loan(PortLoan)
     /// A bridge leased an address to a machine at a port, or the lease was released.
     case lease(IPAddress, bridge: Tag, port: Tag, Lease)
     /// A machine at a port joined a multicast group for this many seconds, unless it repeats that; 0: it left.
@@ -26,7 +28,7 @@ package enum Learned: Sendable, Hashable {
     package var isOfConnection: Bool {
         switch self {
         case .connection, .translation, .fragment: true
-        case .mac, .neighbor, .lease, .member, .balance: false
+        case .mac, .neighbor, .lease, .member, .balance, .loan: false
         }
     }
 
@@ -44,6 +46,7 @@ package enum Learned: Sendable, Hashable {
                 + (use.isFirstDirect ? [.direct(use.original.destination, zone: use.zone)] : [])
         // Later fragments are recognized by the pair of addresses alone.
         case .connection(let tuple, let zone, _): [tag, .connection(tuple.pair, zone: zone)]
+        case .loan(let loan): [tag, loan.borrowerTag]
         default: [tag]
         }
     }
@@ -59,6 +62,7 @@ package enum Learned: Sendable, Hashable {
         case .lease(let address, let bridge, _, _): .lease(address, bridge: bridge)
         case .member(let member, _): member.tag
         case .balance(let choice): .affinity(of: choice.client, pool: choice.pool)
+        case .loan(let loan): loan.group.tag
         }
     }
 }

@@ -10,7 +10,7 @@ package struct Shortage: Hashable, Sendable {
         /// A host's tables.
         case connections, translations, conntrack, records, replicas
         case stations, leases, affinities, groups, routes, healths
-        case sourcePorts, serverPorts, flows
+        case sourcePorts, serverPorts, loans, flows
         /// Queues.
         case neighborQueries, heldPackets, dnsQueries, metadataRequests
 
@@ -36,6 +36,7 @@ package struct Shortage: Hashable, Sendable {
             case .routes: "the limit of learned routes"
             case .healths: "the limit of health check results"
             case .sourcePorts: "the end of its SNAT ports"
+            case .loans: "the limit of SNAT port groups on the fast path"
             case .flows: "its share of the host's flow table"
             case .neighborQueries: "the limit of unanswered ARP and neighbor queries"
             case .replicas: "the limit of slow-path connections from other hosts"

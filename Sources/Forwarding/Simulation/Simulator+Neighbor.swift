@@ -274,6 +274,7 @@ extension Simulator {
             if isTracing { note("arp", Int(index), "\(address) is \(mac) (learned)") }
             return mac
         case _ where assumed?.client != nil: return assumed?.client?.mac
+        case _ where assumed?.needsOnlyPath == true && port.attachment != .peer: return port.mac
         case .unreachable:
             if isTracing { note("arp", Int(index), "\(address) doesn't reply to ARP or neighbor discovery") }
             return nil

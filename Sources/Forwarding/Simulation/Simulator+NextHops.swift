@@ -12,6 +12,8 @@ import Wire
 extension Simulator {
     /// Records the next hop that a packet from outside came from. `port` is where the packet entered the router.
     mutating func noteNextHop(_ port: Int32, root: Int32, _ router: InPlace<RouterRecord>) {
+        // Entries own the outbound connections whose replies come in by an edge.
+        if assumed?.role == .reply, assumed?.isUnconfirmed == true || port == ingressPort { return }
         let source = key.ipSource
         let match = fabric.routing.lookup(source, root: root)
         let routes = fabric.routing.indices(of: match)

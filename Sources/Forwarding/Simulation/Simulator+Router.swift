@@ -377,12 +377,13 @@ extension Simulator {
     /// - Parameter isNear: whether routes by ports of this host rank above all others.
     private mutating func share(_ first: Int, _ range: Range<Int>, isNear: Bool) -> Int {
         if let back = routeToEdge(among: first..<range.upperBound) { return back }
-        if let sharingRouter, let noted = notedNextHop(first..<range.upperBound, router: sharingRouter),
+        let spread = spreadHash(among: first..<range.upperBound)
+        if spread == nil, let sharingRouter, let noted = notedNextHop(first..<range.upperBound, router: sharingRouter),
             isAlive(fabric.routing.routes[noted])
         {
             return noted
         }
-        let hash = flowHash()
+        let hash = spread ?? flowHash()
         let best = fabric.routing.routes[first]
         if let choices {
             let equal = (first..<range.upperBound).filter { [fabric] index in

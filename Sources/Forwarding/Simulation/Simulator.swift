@@ -75,6 +75,8 @@ package struct Simulator: ~Copyable {
     package var rowsOfError: [PathRow]?
     /// Source ports that a zone has refused for the connection that is being decided.
     package var takenPorts: [UInt16] = []
+    /// Set by a SYN that lacks a loan for the fast path. The caller clears it.
+    package var wantedLoan: SourceRequest?
     /// Lower while the sender's tenant has used up its share.
     package var maxRuleSteps = SimulationLimits.ruleSteps
     /// The steps that the last simulation took.
@@ -156,6 +158,8 @@ package struct Simulator: ~Copyable {
     var isFlooding = false
     /// See `Simulator+Tracking.swift`.
     var assumed: Assumption?
+    /// Whether a trace has to choose among equal routes as the fast path does.
+    var tracesSpreadRoute = false
     /// See `Simulator+BorrowedRows.swift`.
     var borrowed: [PathRow] = []
     /// See `Simulator+Published.swift`.

@@ -148,9 +148,10 @@ extension ConnectionCollector {
             lifetimeSeconds: UInt32(lifetime(of: entry, for: owner) / 1_000_000_000),
             server: server.map(fabric.trackingID(of:)) ?? Tag(bits: 0), delivered: path?.delivered ?? entry.translated,
             claimant: claimant, host: view.host, charged: owner, path: PackedPath(rows, after: entry.tuple))
+        if let path, path.acceptsAnyEdge { record.server = fabric.device(of: path.server) }
         if fabric.isExternal(entry.tuple, at: port) { record.traits.insert(.external) }
         if fabric.has(entry.tuple.source, port, state) { record.traits.insert(.clientOwnsAddress) }
-        if let server, fabric.has(record.delivered.destination, server, state) {
+        if let server, path?.acceptsAnyEdge != true, fabric.has(record.delivered.destination, server, state) {
             record.traits.insert(.serverOwnsAddress)
         }
         return record
@@ -362,7 +363,7 @@ extension DatapathConnection {
 
     /// False if two threads committed different servers at once: the first sets the NAT, and the last the label.
     fileprivate var isConsistent: Bool {
-        label.target == 0
+        label.target == 0 || label.hasLentPort
             || label.target == TrackingLabel.hash(ofTarget: translated.destination, port: translated.destinationPort)
     }
 }

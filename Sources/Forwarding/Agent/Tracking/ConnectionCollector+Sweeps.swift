@@ -53,6 +53,10 @@ extension ConnectionCollector {
                 let isSession = entry.tuple.ipProtocol == IPProtocol.udp && !entry.label.isDNS
                 if isSession, known?.value.isStream != true, progress.provesStream(name, used: entry.used) {
                     publish(entry, isStream: true, &batch)
+                } else if let known, batch.hasRows, entry.isCopied(by: known.value), state.hasLostLoan(key, known.value)
+                {
+                    // An idle connection would keep a whole window from other clients.
+                    handOver(entry, &batch)
                 } else if let known {
                     if scope == .all || !entry.isCopied(by: known.value) || known.value.phase != entry.phase
                         || entry.used > known.used + Self.refreshInterval

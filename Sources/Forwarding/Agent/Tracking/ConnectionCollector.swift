@@ -309,11 +309,3 @@ extension DatapathConnection {
         return !fabric.owns(fabric.ports[Int(server.value)], translated.destination)
     }
 }
-
-extension Fabric {
-    /// The tag of a port's bridge or router.
-    func device(of port: PortIndex) -> Tag {
-        let record = ports[Int(port.value)]
-        return record.isRouter ? routers[Int(record.device)].tag : bridges[Int(record.device)].tag
-    }
-}

@@ -17,7 +17,7 @@ extension PacketThread {
             let owner = fabric.ports[Int(index.value)]
             // A workload's own address stays with its port, so the packet is forged.
             if owner.isOutside && !record.value.traits.contains(.external)
-                || simulator.has(record.key.tuple.source, index)
+                || simulator.has(record.key.tuple.source, index) && record.value.server != fabric.device(of: port)
             {
                 return false
             }
@@ -106,6 +106,13 @@ extension PacketThread {
         {
             return found
         }
+        // A reply that could have passed unconfirmed, until its loan ended or the rules changed.
+        if !isArrival(key), case let device = epoch.fabric.device(of: port),
+            let found = state.liveRecord(of: key.tuple, sentBy: device), found.value.server == device,
+            found.value.isOwnedByEntry
+        {
+            return found
+        }
         for missed in simulator.verdict.missed {
             let found: StoredRecord?
             switch missed {
@@ -126,7 +133,7 @@ extension PacketThread {
 }
 
 extension MissedState {
-    fileprivate init(_ row: PathRow) {
+    init(_ row: PathRow) {
         switch row {
         case .connection(let tuple, let zone): self = .connection(tuple, zone: zone)
         case .translation(let use): self = .translation(use.original, zone: use.zone)

@@ -58,7 +58,7 @@ extension PacketThread {
         let (match, role) = (key.trackingMatch, simulator.verdict.tracking?.role)
         if let match, !match.label.isReservation {
             guard match.label.isClient, let obstacle = simulator.verdict.obstacle else {
-                noteTrackedUpcall(role, at: port)
+                noteTrackedUpcall(role, key, at: port)
                 return true
             }
             // A datagram or a SYN may go to another server. Rows reset a segment, unless its server still serves.
@@ -82,7 +82,7 @@ extension PacketThread {
         if !key.isSYN, match == nil, restoresEntry(for: key, pass, at: port, collector) {
             return !looksUpAgain(packet, pass, attempt, thread)
         }
-        noteTrackedUpcall(role, at: port)
+        noteTrackedUpcall(role, key, at: port)
         // Several first packets may wait for the node together, such as the A and AAAA queries of one socket. The first one's
         // entry must not get another server, nor rows beside it.
         if simulator.verdict.fragmentSize > 0, match == nil, pass.kind == .sent {
@@ -108,8 +108,8 @@ extension PacketThread {
         return true
     }
 
-    private func noteTrackedUpcall(_ role: Tracking.Role?, at port: PortIndex) {
-        if role == .reply {
+    private func noteTrackedUpcall(_ role: Tracking.Role?, _ key: FlowKey, at port: PortIndex) {
+        if role == .reply, key.trackingMatch != nil {
             _ = busyServers.note(now: now)
         } else if role != nil {
             _ = busyPorts[port, default: BusyWatch()].note(now: now)
@@ -192,8 +192,11 @@ extension PacketThread {
         let isEntrysReply = key.trackingMatch.map {
             !$0.label.isReservation || $0.isReply && key.ipProtocol == IPProtocol.udp && lacksState
         }
-        // Nor can it carry a reply that returns by another uplink than its request took.
-        let mayBeAsymmetric = key.trackingMatch == nil && epoch.fabric.isNamedEdge(port, hasNAT: false)
+        // Nor can it carry a reply that has no entry where it comes in, and that rules don't let pass unconfirmed.
+        let mayBeAsymmetric =
+            key.trackingMatch == nil
+            && (epoch.fabric.isNamedEdge(port, hasNAT: false)
+                || state.isLent(key.destinationPort, of: key.ipDestination))
         let handsOver = ofError == nil && (key.trackingPass == nil || isEntrysReply == true || mayBeAsymmetric)
         return EntryQuery(
             ofError ?? key.tuple, sentBy: epoch.fabric.trackingID(of: port), handsOver: handsOver, hints: [])
@@ -227,8 +230,8 @@ extension PacketThread {
         guard isStateful || isError, attachment == .local || attachment == .remote else { return .nothing }
         // The last packets of a port that has moved away only borrow a record's rows, except for fragments that lack them.
         if attachment == .remote, packet.key.isTrackable || !lacksState { query.handsOver = false }
-        let isOwned =
-            query.handsOver && state.liveRecord(of: query.tuple, sentBy: query.sender)?.value.isOwnedByEntry == true
+        let record = query.handsOver ? state.liveRecord(of: query.tuple, sentBy: query.sender) : nil
+        let isOwned = record?.value.isOwnedByEntry == true
         // A datagram that rows let through usually begins its connection.
         let isSuspect =
             isDoubted || lacksState || picksUp(packet.key) || answersUnknownSYN(packet.key)
@@ -250,6 +253,10 @@ extension PacketThread {
         var need = OwnerNeed.nothing
         if isOwned {
             need = .handOver
+            // The packet may have matched the rows of another connection, which these will replace.
+            for row in record?.rows ?? [] where !simulator.verdict.missed.contains(MissedState(row)) {
+                simulator.noteMissing(MissedState(row))
+            }
         } else if isError {
             need = self.need(ofError: packet, about: query, at: port, isFresh: attempt.hasQueried)
         } else if query.handsOver, !simulator.verdict.missed.isEmpty, !attempt.hasQueried,
@@ -273,12 +280,18 @@ extension PacketThread {
         guard let label, !label.isReservation else {
             return simulator.verdict.hasBorrowedRows && !isFresh ? .freshRecord : .nothing
         }
-        guard let record = state.liveRecord(of: query.tuple, sentBy: query.sender)?.value else { return .record }
+        guard let record = state.liveRecord(of: query.tuple, sentBy: query.sender)?.value else {
+            // The records of connections that accept any edge don't name this port.
+            guard simulator.verdict.hasBorrowedRows else { return .record }
+            return isFresh ? .nothing : .freshRecord
+        }
         // Without NAT, the record of an earlier edge is as good.
         let isPlain =
             record.hasNamedEdge && label.edge != nil && simulator.verdict.edit == nil
             && !simulator.verdict.outputs.isEmpty
-        if !record.label.isReservation, !isPlain, record.claimant != label.claimant {
+        // Unlike the reservation of a request that has collided, that of a hand-over is always answered.
+        let isHandedOver = record.label.isReservation && record.phase != .unanswered
+        if !isHandedOver, !isPlain, record.claimant != label.claimant {
             // An owner that has missed its connection's end keeps the record alive.
             guard let rival = state.rivalRecord(of: query.tuple, sentBy: query.sender),
                 rival.value.claimant == label.claimant

@@ -60,6 +60,11 @@ package struct TrackingPlan: Sendable {
             }
             (scope.zones[port.tag], scope.ports[zone]) = (zone, port.tag)
         }
+        // Replies must not make a detour through an edge whose interface is gone.
+        for edge in fabric.localPorts
+        where scope.zones[fabric.tag(edge)] == nil && fabric.isNamedEdge(edge, hasNAT: false) {
+            portsWithoutZone.insert(fabric.tag(edge))
+        }
     }
 
     private mutating func addEntryHosts(_ fabric: Fabric) {

@@ -33,7 +33,8 @@ package struct EntryRecord: Equatable, Sendable {
     package var label: TrackingLabel
     package var phase: TrackingPhase
     package var lifetimeSeconds: UInt32
-    /// The server's port, the tuple of requests there, and the ``TrackingLabel/claimant`` of its entry.
+    /// The server's port, the tuple of requests there, and the ``TrackingLabel/claimant`` of its entry. If replies may come
+    /// in by any edge, `server` is that port's bridge or router instead.
     package var server: Tag
     package var delivered: ConnectionTuple
     package var claimant: UInt32

@@ -63,7 +63,7 @@ extension TranslationTable {
             (reply.destination, reply.destinationPort) = (address, port)
             if isFree(reply, zone: request.zone) { return .found(address, port) }
         }
-        let first = Int(truncatingIfNeeded: mix(request.tuple.source.high ^ seed, request.tuple.source.low) >> 33)
+        let first = firstAddress(for: request)
         for offset in 0..<min(request.count, 8) {
             let address = request.address((first + offset) % request.count)
             switch choose(address, request) {
@@ -73,6 +73,10 @@ extension TranslationTable {
             }
         }
         return isPending ? .pending : .exhausted
+    }
+
+    func firstAddress(for request: SourceRequest) -> Int {
+        Int(truncatingIfNeeded: mix(request.tuple.source.high ^ seed, request.tuple.source.low) >> 33)
     }
 
     /// Chooses the source port of a connection whose source address stays: its own port, or another one if that is taken toward the

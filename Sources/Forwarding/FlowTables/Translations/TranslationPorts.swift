@@ -22,14 +22,24 @@ package struct TranslationPorts: Sendable {
         /// Blocks that this host holds, ascending.
         package internal(set) var blocks: [UInt32] = [] {
             didSet {
-                holds = [Bool](repeating: false, count: Int(PortBlock.count))
-                for block in blocks { holds[Int(block)] = true }
-                used = blocks.reduce(0) { $0 + Int(uses[Int($1)]) }
+                let returned = Set(oldValue).subtracting(blocks)
+                loanWindows = loanWindows.filter { returned.isDisjoint(with: PortLoan.blocks(ofWindow: $0)) }
             }
         }
-        /// Whether this host holds a block, by block.
+        /// Windows that are set aside for ``PortLoan``s. This host may have yet to get them.
+        var loanWindows: Set<UInt16> = [] {
+            didSet {
+                rowBlocks = blocks.filter { !loanWindows.contains(Self.window(ofBlock: $0)) }
+                holds = [Bool](repeating: false, count: Int(PortBlock.count))
+                for block in rowBlocks { holds[Int(block)] = true }
+                used = rowBlocks.reduce(0) { $0 + Int(uses[Int($1)]) }
+            }
+        }
+        /// The other ``blocks``, whose ports go to single connections.
+        private(set) var rowBlocks: [UInt32] = []
+        /// Whether a block is among ``rowBlocks``, by block.
         private(set) var holds = [Bool](repeating: false, count: Int(PortBlock.count))
-        /// Number of connections whose ports are in ``blocks``.
+        /// Number of connections whose ports are in ``rowBlocks``.
         package internal(set) var used = 0
         /// Number of connections by block. Blocks of other hosts are counted too: blocks change hands, and this host may learn of
         /// connections before it learns which blocks it holds.
@@ -44,6 +54,16 @@ package struct TranslationPorts: Sendable {
         var isNeeded = false
         /// Time and range of requests that the cluster had no blocks for.
         var exhausted: [(at: UInt64, blocks: Range<UInt32>)] = []
+        /// The range of windows to request for loans.
+        var wantedWindows: Range<UInt16>?
+        /// Whether windows were requested since the last grant or ``forgetExhausted(before:)``.
+        var hasRequestedWindows = false
+        /// Whether the cluster had no free blocks of the address at the last look.
+        package internal(set) var isScarce = false
+
+        static func window(ofBlock block: UInt32) -> UInt16 {
+            PortLoan.window(of: UInt16(truncatingIfNeeded: Int(block) * PortBlock.size))
+        }
     }
 
     /// Request for blocks of an address.
@@ -74,6 +94,8 @@ package struct TranslationPorts: Sendable {
     /// Blocks kept of each address that the host may need, because only a leader grants new ones. A port is reserved for two
     /// minutes after a TCP connection, so these last for two connections or health checks a second to each remote end.
     package static let reserveBlocks = 4
+    /// Windows in one request. They last a Linux client for about 900 connections.
+    package static let windowsAtOnce = 4
 
     package subscript(_ key: Key) -> Pool? { index[key].map { pools[Int($0)] } }
 
@@ -93,7 +115,7 @@ package struct TranslationPorts: Sendable {
 
     /// Blocks of this host that hold ports of a range; `nil`: none.
     func blocks(of pool: Int32, in range: PortRange) -> [UInt32]? {
-        let blocks = pools[Int(pool)].blocks
+        let blocks = pools[Int(pool)].rowBlocks
         let wanted = PortBlock.blocks(of: range)
         guard let first = blocks.first, let last = blocks.last else { return nil }
         if wanted.contains(first), wanted.contains(last) { return blocks }
@@ -137,7 +159,7 @@ package struct TranslationPorts: Sendable {
         guard pools[place].holds[block] else { return last }
         pools[place].used += 1
         // More than half of the ports would be taken if all connections had the same remote end: request more ahead of need.
-        let held = pools[place].blocks.count
+        let held = pools[place].rowBlocks.count
         if Int(pools[place].uses[block]) * 2 > PortBlock.size, pools[place].used * 2 > held * PortBlock.size,
             pools[place].wanted == 0, pools[place].exhausted.isEmpty, held < TranslationPorts.maxBlocksAheadOfNeed
         {
@@ -158,7 +180,7 @@ package struct TranslationPorts: Sendable {
     /// Requests a reserve of an address that may be needed.
     package mutating func prepare(_ key: Key) {
         let place = Int(pool(key.zone, key.address))
-        if pools[place].blocks.isEmpty, pools[place].exhausted.isEmpty { ask(place, 1, isNeeded: false) }
+        if pools[place].rowBlocks.isEmpty, pools[place].exhausted.isEmpty { ask(place, 1, isNeeded: false) }
     }
 
     /// Returns the blocks to request, and counts them as requested.
@@ -182,6 +204,35 @@ package struct TranslationPorts: Sendable {
         for block in blocks where !pools[place].blocks.contains(block) { pools[place].touched[Int(block)] = now }
         pools[place].blocks = blocks
         pools[place].exhausted = []
+        pools[place].hasRequestedWindows = false
+    }
+
+    /// Keeps single connections out of windows. Call this before requesting their blocks.
+    package mutating func setAside(_ windows: [UInt16], of key: Key) {
+        let place = Int(pool(key.zone, key.address))
+        pools[place].loanWindows.formUnion(windows)
+    }
+
+    /// The windows for loans that this host holds, and where no row has a port.
+    func unusedWindows(of index: Int32, in range: Range<UInt16>) -> [UInt16] {
+        let pool = pools[Int(index)]
+        if pool.isScarce { return [] }
+        return pool.loanWindows.sorted().filter { window in
+            let blocks = PortLoan.blocks(ofWindow: window)
+            return range.contains(window) && pool.blocks.count(where: blocks.contains) == blocks.count
+                && blocks.allSatisfy { pool.uses[Int($0)] == 0 }
+        }
+    }
+
+    mutating func wantWindows(_ pool: Int32, among windows: Range<UInt16>) {
+        guard !windows.isEmpty, !exchange(&pools[Int(pool)].hasRequestedWindows, with: true) else { return }
+        pools[Int(pool)].wantedWindows = windows
+        isWanting = true
+    }
+
+    /// Returns the ranges in which to request windows for loans, and counts them as requested.
+    package mutating func takeWantedWindows() -> [(key: Key, windows: Range<UInt16>)] {
+        pools.indices.compactMap { place in pools[place].wantedWindows.take().map { (pools[place].key, $0) } }
     }
 
     /// Notes that the cluster has no free blocks in a range of an address.
@@ -195,6 +246,7 @@ package struct TranslationPorts: Sendable {
     package mutating func forgetExhausted(before time: UInt64) {
         for place in pools.indices {
             pools[place].exhausted.removeAll { $0.at < time }
+            pools[place].hasRequestedWindows = false
         }
     }
 
@@ -203,17 +255,25 @@ package struct TranslationPorts: Sendable {
     /// - Parameters:
     ///   - scarce: addresses without free blocks in the cluster. Their blocks are given up sooner, the last one included.
     ///   - soon: replaces `time` for scarce addresses.
+    ///   - isLent: whether loans or their connections use a port's window.
     ///   - keeping: whether an address may still be needed. It then keeps up to ``reserveBlocks``.
     package mutating func takeIdle(
-        before time: UInt64, scarce: Set<Key> = [], before soon: UInt64 = 0, keeping: (Key) -> Bool
+        before time: UInt64, scarce: Set<Key> = [], before soon: UInt64 = 0,
+        isLent: (UInt16, Key) -> Bool = { _, _ in false }, keeping: (Key) -> Bool
     ) -> [(key: Key, blocks: [UInt32])] {
         var list: [(key: Key, blocks: [UInt32])] = []
-        for place in pools.indices where !pools[place].blocks.isEmpty {
+        for place in pools.indices {
             let pool = pools[place]
             let isScarce = scarce.contains(pool.key)
+            pools[place].isScarce = isScarce
             let time = isScarce ? soon : time
-            var idle = pool.blocks.filter { pool.uses[Int($0)] == 0 && pool.touched[Int($0)] < time }
-            if !isScarce, keeping(pool.key) { idle = idle.suffix(max(0, pool.blocks.count - Self.reserveBlocks)) }
+            func isIdle(_ block: UInt32) -> Bool {
+                pool.uses[Int(block)] == 0 && pool.touched[Int(block)] < time
+                    && !isLent(UInt16(truncatingIfNeeded: Int(block) * PortBlock.size), pool.key)
+            }
+            var idle = pool.rowBlocks.filter(isIdle)
+            if !isScarce, keeping(pool.key) { idle = idle.suffix(max(0, pool.rowBlocks.count - Self.reserveBlocks)) }
+            idle += pool.blocks.filter { !pool.holds[Int($0)] && isIdle($0) }
             guard !idle.isEmpty else { continue }
             list.append((pool.key, idle))
             pools[place].blocks.removeAll { idle.contains($0) }

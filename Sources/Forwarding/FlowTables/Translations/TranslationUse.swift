@@ -32,6 +32,12 @@ package struct TranslationUse: Sendable, Hashable {
     /// Whether requests keep their source address.
     package var keepsSource: Bool { original.source == reply.destination }
 
+    /// Whether a ``PortLoan`` could have chosen the source.
+    package var isLent: Bool {
+        original.ipProtocol == IPProtocol.tcp && !isRedirected && !keepsSource
+            && (original.sourcePort ^ reply.destinationPort) & ~PortLoan.mask == 0
+    }
+
     package init(zone: Tag, original: ConnectionTuple, reply: ConnectionTuple, isNew: Bool, isReturn: Bool) {
         self.zone = zone
         self.original = original

@@ -33,7 +33,7 @@ extension Simulator {
         if first < 0 { return nil }
         let isNear = router.prefersNear && near > 0
         if count > 1, let back = routeToEdge(among: nextHops[first..<end], router, mustBeLocal: isNear) { return back }
-        let hash = (isNear ? near : count) > 1 ? flowHash() : 0
+        let hash = (isNear ? near : count) > 1 ? spreadHash() ?? flowHash() : 0
         var best: (nextHop: LearnedNextHop, port: Int32, rank: UInt64)?
         for nextHop in nextHops[first..<end] {
             guard let port = port(of: nextHop, router), !isNear || portRecords[Int(port)].attachment == .local else {

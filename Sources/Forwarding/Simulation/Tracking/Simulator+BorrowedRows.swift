@@ -42,8 +42,14 @@ extension Simulator {
 
     /// Walks a packet with the rows of the connection in which a port sends packets with a tuple.
     mutating func walk(_ packet: borrowing SimulatedPacket, at port: PortIndex, borrowingFor tuple: ConnectionTuple) {
-        if let (key, record) = state.record(of: tuple, sentBy: fabric.trackingID(of: port)), record.isOwnedByEntry {
-            borrowed = rowsOfError ?? record.path.rows(after: key.tuple)
+        let device = fabric.device(of: port)
+        let found =
+            state.record(of: tuple, sentBy: fabric.trackingID(of: port))
+            ?? state.record(of: tuple, sentBy: device).flatMap { $0.value.server == device ? $0 : nil }
+        if let rowsOfError {
+            borrowed = rowsOfError
+        } else if let (key, record) = found, record.isOwnedByEntry {
+            borrowed = record.path.rows(after: key.tuple)
         }
         walk(packet, at: port)
         returnBorrowedRows()

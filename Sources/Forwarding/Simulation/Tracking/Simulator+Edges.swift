@@ -5,6 +5,7 @@ import Wire
 
 /// Connections that come in by one of a router's own ports, such as an uplink. That edge's entry owns the connection, and the
 /// server's entry names the edge. Among routes of equal cost, replies take the one back there, so ECMP costs no upcalls.
+/// A reply that has to leave by another edge makes a detour through its own, whose entry must see it.
 extension Simulator {
     /// Puts an ``EdgeHeader`` on the last simulated request. Returns false if a tunnel key doesn't fit.
     mutating func addEdgeHeader(_ edge: PortIndex, lastHop: Int32?, _ delivery: Delivery) -> Bool {
@@ -63,5 +64,104 @@ extension Simulator {
         let bits: UInt16 = own.count > 1 ? 0x1e : 0
         verdict.mask.bits.destinationPort |= bits
         return RouteRecord(own[Int(key.destinationPort & bits) / 2 % own.count], port: edge)
+    }
+
+    /// A hash for ECMP that reads so few bits that one flow serves many connections; `nil` if the packet needs ``flowHash()``.
+    /// Connections that rows have owned from the start keep that hash, and those that an entry has handed over keep this one.
+    mutating func spreadHash() -> UInt64? {
+        let wasHandedOver =
+            original.trackingMatch.map { $0.label.isClient && !$0.isReply } == true
+            && !verdict.translations.contains(where: \.keepsSource)
+        guard assumed != nil || wasHandedOver || tracesSpreadRoute, scope.hasRecords, original.isTrackable else {
+            return nil
+        }
+        assumed?.isSpread = true
+        // Linux connects from even ports.
+        let bits: UInt16 = 0x1e
+        verdict.mask.includeSource(prefix: 128)
+        verdict.mask.include(.ipProtocol)
+        verdict.mask.include(.ipFragment)
+        // To check a reply, any of the routes is as good as another.
+        if assumed?.isUnconfirmed != true {
+            verdict.mask.bits.sourcePort |= bits
+            verdict.mask.bits.destinationPort |= bits
+        }
+        let ports = UInt64(key.sourcePort & bits) << 16 | UInt64(key.destinationPort & bits)
+        let source = mix(key.words[11] ^ 0xe703_7ed1_a0b4_28db, key.words[12] ^ 0x9e37_79b9_7f4a_7c15)
+        return mix(source ^ ports, 0x8ebc_6af0_9c88_c6e3)
+    }
+
+    /// The same for static routes, if each has an edge of its own. Rows have to remember the next hops of other routes.
+    mutating func spreadHash(among routes: Range<Int>) -> UInt64? {
+        guard assumed != nil || original.trackingMatch != nil || tracesSpreadRoute else { return nil }
+        for index in routes where index == routes.lowerBound || isEqual(index, routes.lowerBound) {
+            let port = fabric.routing.routes[index].port
+            guard port >= 0, portRecords[Int(port)].attachment != .peer, soleRoute(by: port, among: routes) != nil
+            else { return nil }
+        }
+        assumed?.isSpreadOverStaticRoutes = true
+        return spreadHash()
+    }
+
+    // MARK: - Detours
+
+    /// Whether an edge can pass its replies on to another one. Their source MAC tells it which.
+    mutating func mayDetour(by edge: PortIndex, to exit: PortIndex) -> Bool {
+        portRecords[Int(edge.value)].isRouter
+            && self.exit(from: edge, withMAC: portRecords[Int(exit.value)].mac) == exit
+    }
+
+    private mutating func exit(from edge: PortIndex, withMAC mac: MACAddress) -> PortIndex? {
+        if portRecords[Int(edge.value)].mac == mac { return nil }
+        return fabric.failoverPeers(of: edge).first { fabric.ports[Int($0.value)].mac == mac }
+    }
+
+    /// Whether a server's host has to send replies by its own uplink rather than through a tunnel.
+    mutating func prefersOwnUplink(_ server: PortIndex, to edge: PortIndex) -> Bool {
+        let (own, port) = (portRecords[Int(server.value)].record, portRecords[Int(edge.value)].record)
+        func isOnServersHost(_ other: PortRecord) -> Bool {
+            (other.attachment, other.host) == (own.attachment, own.host)
+        }
+        return port.isRouter && routerRecords[Int(port.device)].prefersNear && !isOnServersHost(port)
+            && fabric.failoverPeers(of: edge).contains { isOnServersHost(fabric.ports[Int($0.value)]) }
+    }
+
+    /// Sends the last simulated reply to its own edge first.
+    mutating func detour(_ delivery: inout Delivery, from server: PortIndex, by edge: PortIndex) -> TrackingObstacle? {
+        let port = portRecords[Int(edge.value)]
+        verdict.tags.append(port.tag)
+        guard port.isEnabled, port.attachment == .local || port.attachment == .remote && port.host >= 0 else {
+            return .lostEdge
+        }
+        guard mayDetour(by: edge, to: delivery.port), !prefersOwnUplink(server, to: edge) else { return .asymmetric }
+        verdict.outputs[0].destination = .local(edge)
+        if port.attachment == .remote {
+            let host = fabric.hosts[Int(port.host)]
+            verdict.tags += [host.tag, .path(host: host.tag)]
+            guard host.isReachable, state.canReach(host.tag) else { return .lostEdge }
+            verdict.outputs[0].destination = .remote(HostIndex(port.host), key: port.tunnelKey)
+        }
+        delivery.port = edge
+        return nil
+    }
+
+    /// Delivers a reply that a port's entry has accepted. Returns whether it leaves by that port.
+    mutating func emitReply(at port: PortIndex) -> Bool {
+        if portRecords[Int(port.value)].isRouter, !portRecords[Int(port.value)].isOutside {
+            verdict.mask.include(.etherSource)
+            if let exit = exit(from: port, withMAC: key.etherSource) {
+                let record = portRecords[Int(exit.value)]
+                depend(on: record.tag)
+                if record.attachment == .local {
+                    emit(.local(exit))
+                } else if record.host >= 0 {
+                    depend(on: fabric.hosts[Int(record.host)].tag)
+                    emit(.remote(HostIndex(record.host), key: record.tunnelKey))
+                }
+                return false
+            }
+        }
+        emit(.local(port))
+        return true
     }
 }

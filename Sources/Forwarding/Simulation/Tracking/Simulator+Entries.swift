@@ -12,6 +12,8 @@ extension Simulator {
         /// The tuple of requests there.
         package var delivered: ConnectionTuple
         package var rows: [PathRow]
+        /// See `Simulator+UnconfirmedReplies.swift`.
+        package var acceptsAnyEdge = false
     }
 
     /// Where the requests of an entry go now.
@@ -38,12 +40,15 @@ extension Simulator {
             request, at: port, assuming: Assumption(role: .request, target: label.target, translated: translated))
         if found.obstacle == .otherTarget { return .retargeted(nil) }
         guard let delivery = soleDelivery else { return found.isServerRemoved ? .retargeted(nil) : .blocked }
-        let now = clientCommit(to: delivery, in: 0)?.label
+        let anyEdge = acceptsAnyEdge(found, from: port, to: delivery)
+        let now = clientCommit(to: delivery, in: 0, found.loan)?.label
         guard now?.target == label.target else { return .retargeted(nil) }
         let path = EntryPath(
-            server: delivery.port, delivered: delivery.key.tuple, rows: verdict.pathRows)
+            server: delivery.port, delivered: delivery.key.tuple, rows: verdict.pathRows, acceptsAnyEdge: anyEdge)
         if found.isServerRemoved { return .retargeted(path) }
-        return now?.peer == label.peer ? .delivered(path) : .blocked
+        let hasSameServer =
+            now?.peer == label.peer || anyEdge && hasChangedOnlyEdge(from: label.peer, to: delivery.port)
+        return hasSameServer ? .delivered(path) : .blocked
     }
 
     /// The client's reservation for the last simulated packet; `nil` if it needs none.

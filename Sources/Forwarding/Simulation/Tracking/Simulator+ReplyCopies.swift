@@ -23,14 +23,15 @@ extension Simulator {
         let request = FlowKey(reply.tuple.reversed, from: reply.etherDestination, to: label.nextHopMAC)
         var trip = RoundTrip(client: client, request: request)
         var result = CopiesAfterNAT()
-        _ = walk(request, at: client, Assumption(role: .request, target: label.target), &trip)
+        let forward = walk(request, at: client, Assumption(role: .request, target: label.target), &trip)
         if let sent = soleDelivery {
             let translations = verdict.translations
             let assumption = Assumption(
                 role: .reply, client: (reply.etherDestination, client),
                 entryHost: isPublished(from: client) ? scope.ownEntryNumber : 0,
                 edge: portRecords[Int(client.value)].tunnelKey,
-                translations: translations.isEmpty ? nil : translations)
+                translations: translations.isEmpty ? nil : translations,
+                isUnconfirmed: acceptsAnyEdge(forward, from: client, to: sent), loan: forward.loan)
             let found = walk(trip.reply(to: sent, translations), at: sent.port, assumption, &trip)
             if let back = soleDelivery {
                 result.delivered = back.key

@@ -8,12 +8,16 @@ import Wire
 extension Simulator {
     /// Later requests must reach the same port, and replies must return, both with and without NAT on their way. Checks
     /// the request that was simulated last, whose verdict then depends on all that the check has read.
-    mutating func roundTripObstacle(from client: PortIndex, _ delivery: Delivery, _ commit: TrackingCommit)
-        -> TrackingObstacle?
-    {
+    mutating func roundTripObstacle(
+        from client: PortIndex, _ delivery: Delivery, _ commit: TrackingCommit, _ loan: PortLoan?,
+        acceptsAnyEdge: Bool
+    ) -> TrackingObstacle? {
+        if prefersOwnUplink(delivery.port, to: client) { return .asymmetric }
         let saved = (verdict: verdict, original: original, key: key, written: written)
         var trip = RoundTrip(client: client, request: original.reply.reply, steps: ruleSteps)
         trip.entryHost = isPublished(from: client) ? scope.ownEntryNumber : 0
+        trip.acceptsAnyEdge = acceptsAnyEdge
+        trip.loan = loan
         let obstacle = check(&trip, to: delivery.port, commit.label, knownZones: verdict.connections.map(\.zone))
         (verdict, original, key, written) = saved
         (ingressPort, ruleSteps) = (client.value, trip.steps)
@@ -26,6 +30,8 @@ extension Simulator {
         var client: PortIndex
         var request: FlowKey
         var entryHost: UInt16 = 0
+        var acceptsAnyEdge = false
+        var loan: PortLoan?
         /// What the simulations have read, in terms of the request.
         var mask = FlowMask()
         var tags: [Tag] = []
@@ -47,7 +53,8 @@ extension Simulator {
     )
         -> TrackingObstacle?
     {
-        var found = walk(trip.request, at: trip.client, Assumption(role: .request, target: label.target), &trip)
+        let established = Assumption(role: .request, target: label.target, loan: trip.loan)
+        var found = walk(trip.request, at: trip.client, established, &trip)
         guard found.obstacle == nil, let sent = delivery else { return found.obstacle ?? undeliveredReason }
         let (zones, translations) = (verdict.connections.map(\.zone), verdict.translations)
         guard sent.port == server, zones.allSatisfy(knownZones.contains), !zones.isEmpty || !translations.isEmpty
@@ -59,7 +66,7 @@ extension Simulator {
                 role: .reply, client: (trip.request.etherSource, trip.client), entryHost: trip.entryHost,
                 edge: portRecords[Int(trip.client.value)].isRouter
                     ? portRecords[Int(trip.client.value)].tunnelKey : nil,
-                translations: isTranslated ? translations : nil)
+                translations: isTranslated ? translations : nil, isUnconfirmed: trip.acceptsAnyEdge, loan: trip.loan)
             found = walk(trip.reply(to: sent, translations), at: sent.port, assumption, &trip)
             if let obstacle = found.obstacle { return obstacle }
             guard let back = delivery else {
@@ -67,7 +74,9 @@ extension Simulator {
             }
             let expected =
                 (isTranslated ? nil : translations.first(where: \.isRedirected)?.reply) ?? trip.request.tuple.reversed
-            guard found.maskAtFirstRead != nil, back.port == trip.client, back.key.tuple == expected,
+            guard found.maskAtFirstRead != nil, back.key.tuple == expected,
+                back.port == trip.client || mayDetour(by: trip.client, to: back.port),
+                !(trip.acceptsAnyEdge && found.readsTranslations),
                 verdict.connections.allSatisfy({ zones.contains($0.zone) }),
                 back.key.etherSource == trip.request.etherDestination || !isOnSharedBridge(trip.client)
             else { return .asymmetric }

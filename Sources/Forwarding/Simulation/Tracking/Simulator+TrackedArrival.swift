@@ -128,9 +128,10 @@ extension Simulator {
         }
         let isExternal = match.label.isClient && isExternalReply(at: port)
         if isExternal { vouchForReply() }
-        emit(.local(port))
+        let isOwn = emitReply(at: port)
         if let copies { add(copies) }
-        verdict.tracking = Tracking(isPermanent: !isShared && !isExternal && copies == nil && match.label.isClient)
+        verdict.tracking = Tracking(
+            isPermanent: isOwn && !isShared && !isExternal && copies == nil && match.label.isClient)
     }
 
     /// A client may use one source port toward two owners, such as two hosts' published ports. Only the server's zone can notice
@@ -216,22 +217,33 @@ extension Simulator {
         finish()
     }
 
-    /// Delivers an untranslated reply whose server has an entry, although its client has none. Either rows own the connection, or
-    /// two UDP peers with fixed ports keep an entry alive whose partner is gone, and the rules allow the datagram anyway.
+    /// Delivers a reply although its client has no entry. Either rows own the connection, or the rules allow the packet anyway,
+    /// as when two UDP peers with fixed ports keep an entry alive whose partner is gone.
     private mutating func deliverWithoutEntry(_ packet: borrowing SimulatedPacket, to port: PortIndex) {
         let reply = packet.key
-        walk(SimulatedPacket(reply.reply), at: port)
+        var request = reply.reply
+        // A reply on a detour has the MAC of another edge.
+        if fabric.isNamedEdge(port, hasNAT: false) { request.etherDestination = portRecords[Int(port.value)].mac }
+        walk(SimulatedPacket(request), at: port)
         var found = verdict
-        let isKnown = isKnownConnection && verdict.translations.allSatisfy { $0.original == $0.reply.reversed }
+        let isKnown =
+            isKnownConnection && verdict.translations.allSatisfy { $0.original == $0.reply.reversed || $0.isLent }
         var isAllowed = isKnown
         if !isKnown, let router = routerOfMovedReply(reply.tuple, to: port) {
             found.missed = [.translation(reply.tuple, zone: router)]
-        } else if !isKnown, reply.ipProtocol == IPProtocol.udp, let peer = soleDelivery {
-            walk(SimulatedPacket(peer.key.reply), at: peer.port)
-            found.tags += verdict.tags
-            let back = soleDelivery
-            isAllowed =
-                back?.port == port && back?.key.tuple == reply.tuple && back?.key.etherSource == reply.etherSource
+        } else if !isKnown, let peer = soleDelivery {
+            // An unconfirmed reply doesn't tell its edge, so all must allow it.
+            let isUnconfirmed = mayBeUnconfirmedReply(peer.key.reply, at: peer.port)
+            isAllowed = isUnconfirmed && verdict.translations.isEmpty || reply.ipProtocol == IPProtocol.udp
+            for edge in [peer.port] + (isUnconfirmed ? fabric.failoverPeers(of: peer.port) : []) where isAllowed {
+                var sent = peer.key.reply
+                if isUnconfirmed { sent.etherDestination = portRecords[Int(edge.value)].mac }
+                walk(SimulatedPacket(sent), at: edge)
+                found.tags += verdict.tags
+                let back = soleDelivery
+                isAllowed =
+                    back?.port == port && back?.key.tuple == reply.tuple && back?.key.etherSource == reply.etherSource
+            }
         }
 
         begin(packet)
@@ -251,6 +263,6 @@ extension Simulator {
         verdict.connections = (isKnown ? found.connections : []).map {
             ConnectionUse(zone: $0.zone, tuple: $0.tuple.reversed, isNew: false, isReturn: !$0.isReturn)
         }
-        emit(.local(port))
+        _ = emitReply(at: port)
     }
 }

@@ -15,7 +15,8 @@ import Wire
 /// | a client's entry | request | the same, if the entry names the same server | the same |
 /// | a server's entry | reply | forwards without NAT | delivered if the client's entry is found |
 /// | a reservation | rows say | matches one connection, and does all NAT | a request commits a reservation |
-/// | no entry otherwise | the same, unless the node can restore one | the same | the same |
+/// | no entry; an unconfirmed reply | reply | forwards | delivered if the client's entry is found |
+/// | no entry otherwise | as for a reservation, unless the node can restore one | the same | the same |
 ///
 /// An opening that meets a ``TrackingObstacle`` begins a connection that rows own. A later packet that meets one makes the node
 /// hand its connection to rows for good. Rows never translate for an entry.
@@ -62,10 +63,19 @@ extension Simulator {
             // Known connections with SNAT have nothing to wait for.
             if verdict.translations.allSatisfy({ $0.keepsSource || $0.isNew }) { awaitRestore(of: port) }
         } else if let assumption = assumption(for: packet.key) {
-            if let obstacle = attempt(packet, at: port, zone, assumption) {
-                fallBackToRows(packet, at: port)
-                verdict.obstacle = obstacle
+            guard let obstacle = attempt(packet, at: port, zone, assumption) else { return }
+            // A datagram can only be a reply if the rules deny it as an opening. Logs and rejections must see that packet.
+            if packet.key.trackingMatch == nil, verdict.drop == .filtered, verdict.logs.isEmpty,
+                mayBeUnconfirmedReply(packet.key, at: port), attemptUnconfirmedReply(packet, at: port, zone)
+            {
+                return
             }
+            fallBackToRows(packet, at: port)
+            verdict.obstacle = obstacle
+        } else if packet.key.trackingMatch == nil, mayBeUnconfirmedReply(packet.key, at: port) || meetsLoan(packet.key)
+        {
+            begin(packet)
+            if !attemptUnconfirmedReply(packet, at: port, zone) { fallBackToRows(packet, at: port) }
         } else {
             walk(packet, at: port)
             // A flow would send the replies of the tuple's next connection on without NAT, until its rows arrive.
@@ -115,7 +125,8 @@ extension Simulator {
             // A barrier holds only packets that were looked up.
             let mayWait = found.obstacle != nil && state.isRestoring(portRecords[Int(port.value)].tunnelKey)
             guard let read = found.maskAtFirstRead ?? (mayWait ? verdict.mask : nil) else {
-                if found.obstacle != nil { fallBackToRows(packet, at: port) }
+                if found.loan != nil, !packet.key.isSYN, attemptUnconfirmedReply(packet, at: port, zone) { return }
+                if found.statelessObstacle != nil { fallBackToRows(packet, at: port) }
                 return
             }
             (mask, tags) = (read, verdict.tags)
@@ -162,9 +173,11 @@ extension Simulator {
         _ packet: borrowing SimulatedPacket, at port: PortIndex, _ zone: UInt16, _ assumption: Assumption
     ) -> TrackingObstacle? {
         let found = walk(packet, at: port, assuming: assumption)
-        if found.maskAtFirstRead == nil || found.obstacle != nil { return found.obstacle }
+        if found.maskAtFirstRead == nil || found.obstacle != nil { return found.statelessObstacle }
         verdict.tags.append(TrackingScope.tag)
-        guard let delivery else {
+        guard var delivery else {
+            // Rows might choose another route, whose next hop is known.
+            if found.isSpread, verdict.wait != nil { return nil }
             guard packet.key.trackingMatch != nil, verdict.outputs.isEmpty else { return undeliveredReason }
             // The packet is dropped, answered or waits for a neighbor. Its connection keeps its owner.
             for field in [FlowField.sourcePort, .destinationPort] { verdict.mask.include(field) }
@@ -174,22 +187,36 @@ extension Simulator {
             verdict.connections = []
             return nil
         }
+        if found.role == .reply, let edge = found.edge.flatMap(fabric.port(ofKey:)), edge != delivery.port,
+            fabric.failoverPeers(of: delivery.port).contains(edge),
+            let obstacle = detour(&delivery, from: port, by: edge)
+        {
+            return obstacle
+        }
         if let obstacle = zoneObstacle(at: delivery.port) { return obstacle }
-        var tracking = Tracking(role: found.role, needsRecord: found.needsRecord, isWide: isSenderBusy)
-        var kind = TunnelKeys.Tracked.reply
+        // Only busy ports have loans.
+        let isWide = isSenderBusy || found.loan != nil
+        var tracking = Tracking(role: found.role, needsRecord: found.needsRecord, isWide: isWide)
+        var kind: TunnelKeys.Tracked? = .reply
         var mayMeetMovedConnections = false
         if found.role == .reply {
+            if found.isUnconfirmed, !answersOutboundRequest(found, from: port, to: delivery) { return .asymmetric }
             // The owner's host makes the other copies: see `copyAfterNAT`.
             verdict.copies.removeSubrange((found.copiesBeforeNAT ?? verdict.copies.count)...)
         } else {
             guard scope.hasRecords else { return .oldFormat }
-            guard let commit = clientCommit(to: delivery, in: zone) else { return .severalTranslations }
+            let anyEdge = acceptsAnyEdge(found, from: port, to: delivery)
+            if found.isSpread, !anyEdge { return .equalRoutes }
+            guard var commit = clientCommit(to: delivery, in: zone, found.loan) else { return .severalTranslations }
             if let label = packet.key.trackingMatch?.label {
+                if anyEdge, hasChangedOnlyEdge(from: label.peer, to: delivery.port) { commit.label.peer = label.peer }
                 guard (label.peer, label.target) == (commit.label.peer, commit.label.target) else {
                     return .otherTarget
                 }
             } else {
-                if let obstacle = roundTripObstacle(from: port, delivery, commit) { return obstacle }
+                if let obstacle = roundTripObstacle(from: port, delivery, commit, found.loan, acceptsAnyEdge: anyEdge) {
+                    return obstacle
+                }
                 // A SYN continues no connection, and the server's zone keeps the edges' source ports apart.
                 let isArbitrated = packet.key.isSYN && fabric.isNamedEdge(port, hasNAT: true)
                 if !isArbitrated && meetsMovedConnection(at: port) || followsRows(at: port) { return .otherOwner }
@@ -197,21 +224,24 @@ extension Simulator {
                 mayMeetMovedConnections = !isArbitrated && hasClientMoved(to: port)
             }
             (tracking.atSender, kind) = (.commit(commit), requestKind(from: port, delivery))
+            // UDP still gets an entry at its exit, because rules may take its unconfirmed replies for openings.
+            if anyEdge, original.ipProtocol == IPProtocol.tcp { kind = nil }
             if kind == .edge, !addEdgeHeader(port, lastHop: found.lastHop, delivery) { return .port }
         }
-        addArrival(kind, delivery, &tracking)
+        if let kind { addArrival(kind, delivery, &tracking) }
         // Exact addresses keep `observe` precise. Only busy ports give them up, for addresses that no port has.
         let isLogged = !verdict.logs.isEmpty
-        if !isSenderBusy || isLogged || has(original.ipSource, port) { verdict.mask.includeSource(prefix: 128) }
-        if !isSenderBusy || isLogged || has(delivery.key.ipDestination, delivery.port) {
+        if !isWide || isLogged || has(original.ipSource, port) { verdict.mask.includeSource(prefix: 128) }
+        if !isWide || isLogged || has(delivery.key.ipDestination, delivery.port) {
             verdict.mask.includeDestination(prefix: 128)
         }
-        if isLogged || !isSenderBusy && found.role == .opening { verdict.mask.include(.destinationPort) }
+        if isLogged || !isWide && found.role == .opening { verdict.mask.include(.destinationPort) }
         if isLogged { verdict.mask.include(.sourcePort) }
         let isDecidedByNode = found.isBalancedByNode || isLogged || tracking.needsRecord || mayMeetMovedConnections
         if found.role == .opening && isDecidedByNode || committedTarget != nil { verdict.isCacheable = false }
         verdict.learned.removeAll(where: \.isOfConnection)
         if found.target == nil { verdict.learned += verdict.translations.compactMap(\.balance).map(Learned.balance) }
+        if found.target == nil, found.role == .opening, let loan = found.loan { verdict.learned.append(.loan(loan)) }
         (verdict.connections, verdict.translations, verdict.tracking) = ([], [], tracking)
         return nil
     }
@@ -284,8 +314,9 @@ extension Simulator {
     package func has(_ address: IPAddress, _ index: PortIndex) -> Bool { fabric.has(address, index, state) }
 
     /// The client's entry for the last simulated request; `nil` if one entry can't do its NAT.
-    mutating func clientCommit(to delivery: Delivery, in zone: UInt16) -> TrackingCommit? {
+    mutating func clientCommit(to delivery: Delivery, in zone: UInt16, _ loan: PortLoan?) -> TrackingCommit? {
         var label = TrackingLabel(isClient: true, peer: portRecords[Int(delivery.port.value)].tunnelKey)
+        label.target = loan?.target ?? 0
         (label.clientMAC, label.nextHopMAC) = (original.etherSource, original.etherDestination)
         verdict.mask.include(.etherSource)
         verdict.mask.include(.etherDestination)
@@ -293,7 +324,7 @@ extension Simulator {
         var commit = TrackingCommit(zone: zone, label, for: original)
         // Routers also note direct connections to their targets. Between two of them, no zone keeps the tuple unique.
         if verdict.translations.count > 1 { return nil }
-        if !verdict.translations.isEmpty { commit.nat = .uniquePort }
+        if !verdict.translations.isEmpty, loan == nil { commit.nat = .uniquePort }
         for use in verdict.translations where use.isRedirected {
             guard use.original == original.tuple, use.reply.reversed == delivery.key.tuple else { return nil }
             commit.nat = .destination(use.reply.source, port: use.reply.sourcePort)

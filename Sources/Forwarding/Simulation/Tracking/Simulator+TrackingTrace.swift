@@ -11,6 +11,8 @@ extension Simulator {
     /// - Parameter recent: the limits that have refused packets lately. A queue is usually empty again by the time of a trace.
     package mutating func trace(_ packet: borrowing SimulatedPacket, at port: PortIndex, recent: Set<Shortage> = []) {
         let (explanation, refusal) = explainTracking(packet, at: port)
+        tracesSpreadRoute = explanation?.hasPrefix("fast") ?? isSpreadWithoutState(packet, at: port)
+        defer { tracesSpreadRoute = false }
         isTracing = true
         if packet.key.isTrackable, !packet.key.isSYN {
             walk(packet, at: port, borrowingFor: packet.key.tuple)
@@ -39,6 +41,12 @@ extension Simulator {
             }
         }
         isTracing = false
+    }
+
+    private mutating func isSpreadWithoutState(_ packet: borrowing SimulatedPacket, at port: PortIndex) -> Bool {
+        guard packet.key.isTrackable, scope.zones[fabric.tag(port)] != nil else { return false }
+        let found = walk(packet, at: port, assuming: Assumption(role: .request, target: 0))
+        return found.maskAtFirstRead == nil && found.statelessObstacle == nil
     }
 
     private mutating func noteRefusal(_ shortage: Shortage, at port: PortIndex) {

@@ -76,8 +76,8 @@ package enum TrackingObstacle: String, Sendable {
     case otherPacket = "it isn't TCP or UDP without a VLAN tag"
     case port = "a port has a service chain, is in a stateful port group, or has no conntrack zone"
     case kernel = "the kernel of the server's host lacks a conntrack feature; selvage status names it"
-    case sourceNAT = "a router applies SNAT to it"
-    case equalRoutes = "it takes an ECMP route, other than back to its ingress port"
+    case sourceNAT = "a router applies SNAT to it, and only busy workloads borrow TCP ports for the fast path"
+    case equalRoutes = "it takes an ECMP route that the node has to choose for each connection"
     case mayBeReply = "it could be the reply to a translated connection"
     case floatingOwner = "it goes from outside to the private address of a floating IP"
     case earlierPacket = "an earlier packet needed that, such as a fragment"
@@ -104,10 +104,20 @@ struct Assumption {
     var edge: UInt32?
     /// For replies: translate by these rows, as the node would. Otherwise the client's host does that.
     var translations: [TranslationUse]?
+    /// Whether the packet is a reply without an entry at its ingress, or the request that checks one. See
+    /// `Simulator+UnconfirmedReplies.swift`.
+    var isUnconfirmed = false
+    /// The loan that translates the packet. One that is given in advance counts as if it had begun.
+    var loan: PortLoan?
 
     /// The mask when state was first read. Up to there, the assumption has no effect.
     var maskAtFirstRead: FlowMask?
     var obstacle: TrackingObstacle?
+    /// Whether a router would have looked the packet up among its translations before routing it.
+    var readsTranslations = false
+    /// Whether port bits have chosen among equal routes, and whether these were static.
+    var isSpread = false
+    var isSpreadOverStaticRoutes = false
     /// The port by which the packet left its last router.
     var lastHop: Int32?
     /// Whether the node chooses the pool member for each connection.
@@ -117,4 +127,10 @@ struct Assumption {
     var isServerRemoved = false
     /// For replies: the number of mirror copies before the first router that might translate them.
     var copiesBeforeNAT: Int?
+
+    /// Whether no packet is sent by the verdict, so that the MAC of an edge's next hop may be unknown.
+    var needsOnlyPath: Bool { translated != nil || isUnconfirmed && role == .request }
+
+    /// Without entries, only rows can send the replies of inbound connections back by their static route.
+    var statelessObstacle: TrackingObstacle? { obstacle ?? (isSpreadOverStaticRoutes ? .equalRoutes : nil) }
 }

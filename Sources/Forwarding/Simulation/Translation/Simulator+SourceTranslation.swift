@@ -66,13 +66,30 @@ extension Simulator {
             target = nil
         }
         if target == nil, !translating.isRedirected, !isCheck { return true }
-        if assumed != nil, target != nil { return obstruct(.sourceNAT) }
+        if assumed != nil, let target {
+            return translateByLoan(sourceRequest(target, key.tuple, place, toward: next), place)
+        }
         guard key.ipFragment != FragmentKind.later else { return refuse(.fragmentUnknown, place) }
         if !translating.isLookedUp {
             guard lookUp(place, packet, isLate: true) else { return false }
-            if let match = translating.match { return finish(match, place) }
+            if let match = translating.match {
+                guard needsOtherAddress(than: match, target, place, toward: next) else { return finish(match, place) }
+                verdict.translations.removeLast()
+                translating.match = nil
+            }
         }
         return begin(target, view, place, toward: next)
+    }
+
+    /// Whether a SYN reuses the ports of an ended connection, whose address the rule doesn't give on this route.
+    private mutating func needsOtherAddress(
+        than match: TranslationMatch, _ target: TargetRecord?, _ place: FilterContext, toward next: IPAddress
+    ) -> Bool {
+        guard isOpening, match.isEnding, match.side == .original, let target,
+            let request = sourceRequest(target, key.tuple, place, toward: next)
+        else { return false }
+        let address = match.reply.destination
+        return address < request.first || address > request.first.advanced(by: request.count - 1)
     }
 
     /// Versions up to 0.5 apply NAT rules at a floating IP's other uplinks. Their connections keep that source.

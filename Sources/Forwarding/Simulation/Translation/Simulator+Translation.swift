@@ -100,7 +100,8 @@ extension Simulator {
             }
         }
         guard let target else {
-            if mayReturn, assumed != nil { return obstruct(.sourceNAT) }
+            if mayReturn, assumed != nil { return translateReplyByLoan(place) }
+            if mayReturn, translating.match == nil, isForLentPort(place) { return refuse(.noTranslation, place) }
             guard let match = translating.match else { return noteDirect(view, place, packet) }
             if isAmidConnection { return endRemoved(match, place, packet) }
             translating.match = nil
@@ -312,6 +313,7 @@ extension Simulator {
         if translating.isLookedUp { return true }
         translating.isLookedUp = true
         if assumed != nil {
+            if !isLate { assumed?.readsTranslations = true }
             assumeTranslation(place)
             return true
         }

@@ -35,6 +35,13 @@ package struct LeasePlan: Sendable {
         [TranslationPorts.reserveBlocks, 1].first { free > 2 * hosts * $0 } ?? 0
     }
 
+    /// The highest free windows, because single blocks are granted from the bottom.
+    package static func windowsToLease(among windows: [UInt16], leased: [UInt32]) -> [UInt16] {
+        let taken = Set(leased)
+        let free = windows.reversed().filter { taken.isDisjoint(with: PortLoan.blocks(ofWindow: $0)) }
+        return Array(free.prefix(TranslationPorts.windowsAtOnce))
+    }
+
     /// Blocks that may be translated to.
     package var usable: Blocks {
         leased.reduce(into: [:]) { result, entry in

@@ -3,6 +3,7 @@ import Agent
 import Consensus
 import Controllers
 import Endpoints
+import FlowTables
 import Linux
 import Store
 import Synchronization
@@ -39,6 +40,9 @@ final class SNATPortService: NodeService {
             Controller("snat-lease", on: [.portsWanted]) { [self] pass in
                 let demands = try await hostThread.run { [agent] in agent.takePortDemand() }
                 for demand in demands { await ask(demand, &pass) }
+                for (pool, windows) in try await hostThread.run({ [agent] in agent.takeWindowDemand() }) {
+                    await leaseWindows(of: pool, among: windows)
+                }
             }.with(stallTimeout: .seconds(3600)),
             Controller("snat-release", every: Self.idleRounds, returnIdle).with(
                 stallTimeout: .seconds(3600), initialDelay: Self.idleRounds),
@@ -75,9 +79,7 @@ final class SNATPortService: NodeService {
         }
         switch await lease(demand) {
         case .done:
-            let before = state.leases[demand.pool]?.first { $0.owner == replica.id }?.blocks ?? []
-            plan.withLock { $0.noteGrant(of: demand.pool, before: before) }
-            follow()
+            noteGrant(of: demand.pool, after: state)
             note(demand.pool, isExhausted: false)
         case .refused(.rejected(.refused, _)):
             use(plan.withLock { $0.noteExhaustion(of: demand.pool) })
@@ -93,6 +95,23 @@ final class SNATPortService: NodeService {
             agent.notePortsMissing(demand, mayAskAgain: true)
             pass.deadline = pass.now
         }
+    }
+
+    private func noteGrant(of pool: String, after state: ClusterState) {
+        let before = state.leases[pool]?.first { $0.owner == replica.id }?.blocks ?? []
+        plan.withLock { $0.noteGrant(of: pool, before: before) }
+        follow()
+    }
+
+    /// Leases free windows for the loans of busy clients. Without them, these clients only stay on the slow path.
+    private func leaseWindows(of pool: String, among candidates: [UInt16]) async {
+        let state = replica.state
+        let windows = LeasePlan.windowsToLease(among: candidates, leased: (state.leases[pool] ?? []).flatMap(\.blocks))
+        if windows.isEmpty { return }
+        agent.setAside(windows, of: pool)
+        let outcome = await replica.write(
+            windows.map(PortLoan.blocks).map { .lease(pool: pool, blocks: $0, count: UInt32($0.count), replica.id) })
+        if case .done = outcome { noteGrant(of: pool, after: state) }
     }
 
     /// Without a leader a write takes long to fail, and other pools wait behind it. So their blocks don't rest until then.

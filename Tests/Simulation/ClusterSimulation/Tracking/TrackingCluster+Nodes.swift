@@ -62,15 +62,16 @@ extension TrackingCluster {
         node.table.onRecordRequests { [notes = node.notes] in notes.wakesCollector.withLock { $0 = true } }
         applyQuotas(host)
         // Blocks of an earlier run rest, because its rows may be lost.
-        let block = UInt32(64 + 3 * host.life + host.number)
-        node.table.withPorts { [now] ports in
-            for tenant in TrackingNetwork.tenants {
-                for address in Transit.families.map({ TrackingNetwork.address(TrackingNetwork.uplink, 1, $0) }) {
-                    let router = Tag.router(DevicePath(tenant: tenant, name: "front"))
-                    ports.set(TranslationPorts.Key(zone: router, address: address), [block], now: now)
+        node.table.withPorts { ports in
+            for router in TrackingNetwork.tenants.map({ Tag.router(DevicePath(tenant: $0, name: "front")) }) {
+                for network in TrackingNetwork.uplinks.values.sorted() {
+                    for family in Transit.families {
+                        ports.prepare(.init(zone: router, address: TrackingNetwork.address(network, 1, family)))
+                    }
                 }
             }
         }
+        grantPorts(host)
         let inherited = host.datapath.inherited
         publish(Fabric(host.topology, localHost: host.name), on: host, changed: [])
         node.thread.post(.inherit(inherited))
@@ -79,6 +80,33 @@ extension TrackingCluster {
         for other in hosts where other !== host { other.node?.replication.began(host.id) }
         events.add(.adopt(host, life: host.life), at: now + 20 * FlowWorld.millisecond)
     }
+
+    /// Leases the blocks and windows that a node wants.
+    func grantPorts(_ host: FlowHost) {
+        guard let table = host.node?.table else { return }
+        var granted: [(TranslationPorts.Key, blocks: [UInt32], windows: [UInt16])] = []
+        for wanted in table.withPorts({ $0.takeWanted() }) {
+            let first = leases[wanted.key, default: Self.noLeases].block
+            leases[wanted.key, default: Self.noLeases].block += UInt32(wanted.count)
+            granted.append((wanted.key, Array(first..<first + UInt32(wanted.count)), []))
+        }
+        for (key, range) in table.withPorts({ $0.takeWantedWindows() }) {
+            let last = leases[key, default: Self.noLeases].window
+            let windows = Array(range.filter { $0 < last }.suffix(TranslationPorts.windowsAtOnce))
+            leases[key, default: Self.noLeases].window = windows.first ?? last
+            granted.append((key, windows.flatMap(PortLoan.blocks), windows))
+        }
+        for (key, blocks, windows) in granted {
+            table.withPorts { [now] ports in
+                ports.setAside(windows, of: key)
+                ports.set(key, ((ports[key]?.blocks ?? []) + blocks).sorted(), now: now)
+            }
+        }
+    }
+
+    private static let noLeases: (block: UInt32, window: UInt16) = (16, 64)
+
+    var hasFreeWindows: Bool { leases.values.allSatisfy { $0.window > 32 } }
 
     func applyQuotas(_ host: FlowHost) {
         let bounds = ConnectionBounds(perPort: 20_000, perTenant: .max)
@@ -209,6 +237,9 @@ extension TrackingCluster {
         let devices = Set(
             topology.bridges.keys.filter { $0.tenant == tenant }.map(Tag.bridge)
                 + topology.routers.keys.filter { $0.tenant == tenant }.map(Tag.router))
+        func leadsToServer(_ record: EntryRecord) -> Bool {
+            record.label.peer == server || record.server == .router(arrival.port.device)
+        }
         // A later version that is still on its way replaces the copy.
         let versions = hosts.compactMap(\.node?.table).flatMap { table in
             table.records { key, record in key.tuple == tuple && record.charged.tenant == .tenant(tenant) }
@@ -218,7 +249,7 @@ extension TrackingCluster {
         let newest = Dictionary(grouping: current, by: \.key).values.compactMap { $0.max { $0.stamp < $1.stamp } }
         if isEntry,
             !newest.contains(where: {
-                $0.value.isOwnedByEntry && $0.value.delivered == seen && $0.value.label.peer == server
+                $0.value.isOwnedByEntry && $0.value.delivered == seen && leadsToServer($0.value)
             })
         {
             return false
@@ -228,7 +259,7 @@ extension TrackingCluster {
             return tables.contains { table in
                 !table.records { key, record in
                     key.tuple == tuple && record.delivered == seen && record.isOwnedByEntry
-                        && record.label.peer == server
+                        && leadsToServer(record)
                 }.isEmpty
             }
         }

@@ -57,6 +57,8 @@ final class TrackingCluster {
     var timers: [Int: Timers] = [:]
     /// Whether a stopped host's flows and entries end when its node starts.
     var losesDatapath: [Int: Bool] = [:]
+    /// The next free block and the last leased window of each SNAT address. No host returns any.
+    var leases: [TranslationPorts.Key: (block: UInt32, window: UInt16)] = [:]
     private var packetsInTunnels = 0
     private var nextTick: UInt64 = 0
     private var nextComparison: UInt64 = 0
@@ -106,6 +108,7 @@ final class TrackingCluster {
     /// Lets a frame enter at a port's host. A workload that is moving sends where the port is bound at the moment.
     func inject(_ frame: [UInt8], from path: PortPath) {
         (arrivals, captured) = ([], [])
+        hosts.forEach(grantPorts)
         let bound = hosts.filter { $0.isBound(path) }
         if let host = bound.first(where: { $0 === self.host(of: path) }) ?? bound.first {
             host.datapath.process(frame, port: host.portNumber(path))
@@ -135,10 +138,10 @@ final class TrackingCluster {
         let key = Self.key(of: frame)
         if key.etherType == EtherType.arp || key.ipProtocol == IPProtocol.icmpv6 && key.sourcePort == 135 {
             // Only the uplink has neighbors that the topology doesn't know.
-            guard path.name.hasPrefix("uplink") else { return }
+            guard let network = TrackingNetwork.uplinks[path.name] else { return }
             let isV6 = key.etherType == EtherType.ipv6
             let address = TrackingNetwork.address(
-                path.name == "uplink" ? TrackingNetwork.uplink : TrackingNetwork.secondUplink,
+                network,
                 isV6 ? Int(String(frame[77], radix: 16)) ?? 0 : Int(frame[41]),
                 isV6 ? .ipv6 : .ipv4)
             events.add(.neighbor(host, address, port: path), at: now + delay())

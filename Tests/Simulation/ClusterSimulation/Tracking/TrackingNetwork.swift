@@ -33,10 +33,12 @@ enum TrackingNetwork {
     /// The hosts' port for port 80 of the pool. The next one is for port 81.
     static func publishedPort(of tenant: String) -> UInt16 { tenant == "s" ? 80 : 8080 }
 
-    /// The network of the second uplink, that of clients behind both, and that of announced VIPs.
-    static let (secondUplink, internet, announced) = (7, 77, 8)
+    /// The network of hosts behind all uplinks, and that of announced VIPs.
+    static let (internet, announced) = (77, 8)
+    /// The uplinks' networks. No route leads out by the third.
+    static let uplinks = ["uplink": uplink, "uplink2": 7, "uplink3": 10]
 
-    /// - Parameter hasEdges: adds announced VIPs, and a second uplink with ECMP.
+    /// - Parameter hasEdges: adds announced VIPs, a second uplink with ECMP, and a third one.
     static func topology(open: UInt16, hasEdges: Bool = false) -> Topology {
         let hosts = (1...3).map { "h\($0): { address: 192.0.2.\($0) }" }
         var topology: Topology
@@ -92,9 +94,11 @@ enum TrackingNetwork {
             [
                 both(
                     "destination: '\(address(9, 3, family))', destinationPort: 80-81, action: 'dnat \(address(9, 1, family))'"
-                ),
-                "{ destination: '\(address(uplink, publicServer, family))', action: masquerade }",
+                )
             ]
+                + [uplink, internet].map {
+                    "{ destination: '\(address($0, publicServer, family))', action: masquerade }"
+                }
         }
         let shared = list(
             families.flatMap { family in announcedVIPs(of: name).map { "'\(address(announced, $0, family))'" } })
@@ -103,8 +107,10 @@ enum TrackingNetwork {
                 "\(kind)\($0): { router: r, address: [\(shared)], protocol: \(kind), port: \($0), pool: p, publish: true, announce: true }"
             }
         }
-        let second = ", uplink2: { host: h1, interface: eth\(name)2, address: \(addresses(secondUplink, 1)) }"
-        let equalRoutes = [uplink, secondUplink].map { routes([internet], via: 99, in: $0) }
+        let second = [2, 3].map {
+            ", uplink\($0): { host: h\($0 - 1), interface: eth\(name)\($0), address: \(addresses(uplinks["uplink\($0)"] ?? 0, 1)) }"
+        }.joined()
+        let equalRoutes = [uplink, uplinks["uplink2"] ?? 0].map { routes([internet], via: 99, in: $0) }
         return """
             \(name): { vips: { \(list(hasEdges ? objects : [])) }, securityGroups: { g: { in: [\(both("port: \(open)"))] } }, \
             chains: { c: [{ state: [established, related], action: accept }, \(both("destinationPort: 80-81, action: accept")), { action: drop }], \

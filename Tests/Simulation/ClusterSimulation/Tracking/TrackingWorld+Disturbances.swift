@@ -117,7 +117,7 @@ extension TrackingWorld {
     // MARK: - Load and replacement
 
     private func burst() {
-        var new = plan(from: anyClient(), port: openPort)
+        var new = plan(from: anyClient(), port: openPort, isOutbound: pick(0..<3) == 0)
         // Nodes follow a change of quotas at their next step.
         cluster.wait(milliseconds: 2 * ConnectionCollector.stepInterval / FlowWorld.millisecond)
         var upcalls = 0
@@ -126,12 +126,12 @@ extension TrackingWorld {
         // The node decides each connection that rows own, that a rule logs or that a quota counts. It also compares the
         // datagrams of a client that has sessions at several edges.
         let number = Transit.number(of: new.tuple.destination) & 0xff
-        let isVIP = new.servers.count > 1 && !new.client.isOutside
+        let isVIP = new.servers.count > 1 && !new.client.isOutside && new.returnEdges.isEmpty
         let isDecidedByNode =
-            new.publicAddress != nil || !new.edges.isEmpty && !new.isTCP
+            new.hasSNAT && (!new.isTCP || !cluster.hasFreeWindows) || !new.edges.isEmpty && !new.isTCP
             || cluster.countedTenants.contains(new.client.device.tenant)
             || isVIP
-                && (number == 3 || number == 1 && ["uplink", "uplink2", "remote"].contains(new.client.name)
+                && (number == 3 || number == 1 && (new.client.isUplink || new.client.name == "remote")
                     || number == 2 && new.client.device.tenant == "s")
         for _ in 0..<(isDecidedByNode ? 1 : 50) where violation == nil {
             let before = cluster.upcalls
@@ -145,7 +145,14 @@ extension TrackingWorld {
                 _ = finished.popLast()
             }
             upcalls = cluster.upcalls - before
-            if upcalls < 5 { return }
+            guard upcalls < 5 else { continue }
+            // Some connections of the busy client stay open.
+            for _ in 0..<6 where violation == nil {
+                nextPort += 2
+                new.tuple.sourcePort = nextPort
+                open(new, packets: pick([2, 30]))
+            }
+            return
         }
         require(isDecidedByNode, "50 connections like \(new.tuple) from \(new.client) cause \(upcalls) upcalls")
     }

@@ -3,17 +3,26 @@ import FlowTables
 import Topology
 import Wire
 
-/// Clients that several edges serve: any host for an announced VIP, and either uplink.
+/// Clients that several edges serve: any host for an announced VIP, and any uplink. Replies from outside take any uplink, too.
 extension TrackingWorld {
     func spreadOverEdges(_ new: inout Connection) {
         let (device, family) = (new.client.device, new.tuple.family)
-        if new.client.isOutside, pick(0..<4) > 0 {
+        let uplinks = TrackingNetwork.uplinks.keys.sorted().map {
+            PortPath(device: machine("uplink", like: new.client).device, name: $0)
+        }
+        if new.hasSNAT {
+            // The workload without a group has no firewall to keep state for.
+            new.hasSNAT = !isGuarded(new.client) || Bool.random(using: &random)
+            new.tuple.destination = TrackingNetwork.address(
+                TrackingNetwork.internet, new.hasSNAT ? TrackingNetwork.publicServer : 98, family)
+            (new.servers, new.returnEdges) = (uplinks, uplinks)
+        } else if new.client.isOutside, pick(0..<4) > 0 {
             new.edges = cluster.hosts.map { PortPath(outsideOf: device, on: $0.name) }
             new.tuple.destination = TrackingNetwork.address(
                 TrackingNetwork.announced, pick(TrackingNetwork.announcedVIPs(of: device.tenant)), family)
             new.tuple.destinationPort = new.service
         } else if new.client.name == "uplink" {
-            new.edges = ["uplink", "uplink2"].map { PortPath(device: device, name: $0) }
+            new.edges = uplinks
             new.tuple.source = TrackingNetwork.address(TrackingNetwork.internet, 99, family)
             // This workload is in no pool, so no router translates.
             if pick(0..<4) == 0 {
@@ -25,6 +34,11 @@ extension TrackingWorld {
 
     func edge(of one: Connection) -> PortPath {
         one.edges[Int(one.tuple.directedHash(upstream.seed) >> 32) % one.edges.count]
+    }
+
+    func returnEdge(of one: Connection) -> PortPath? {
+        one.returnEdges.isEmpty
+            ? nil : one.returnEdges[Int(one.tuple.directedHash(upstream.seed) >> 32) % one.returnEdges.count]
     }
 
     /// Changes the upstream router's ECMP hash, as a route that comes or goes does. Only dense runs let routes flap.
@@ -55,8 +69,17 @@ extension TrackingWorld {
 }
 
 extension TrackingWorld.Connection {
-    func accepts(_ arrivals: [TrackingCluster.Arrival], as tuple: ConnectionTuple, at receiver: PortPath) -> Bool {
+    func accepts(
+        _ arrivals: [TrackingCluster.Arrival], as tuple: ConnectionTuple, at receiver: PortPath, isError: Bool = false
+    ) -> Bool {
         guard arrivals.count == 1, arrivals[0].tuple == tuple else { return false }
-        return arrivals[0].port == receiver || receiver == client && edges.contains(arrivals[0].port)
+        if arrivals[0].port == receiver { return true }
+        if receiver == client { return edges.contains(arrivals[0].port) }
+        // Fragments and ICMP errors have no ports to choose a route by. TCP keeps its uplink.
+        return (isError || !isTCP) && returnEdges.contains(arrivals[0].port)
     }
+}
+
+extension PortPath {
+    var isUplink: Bool { TrackingNetwork.uplinks[name] != nil }
 }

@@ -77,7 +77,7 @@ extension TrackingWorld {
         let arrivals = send([frame(tuple, flags, from: from, to: to)], from: from)
         // A router may answer with an error.
         require(
-            arrivals.allSatisfy { $0.port == from },
+            arrivals.allSatisfy { $0.port == from || $0.port.isUplink && from.isUplink },
             "\(tuple) with flags \(flags) from \(from) became \(arrivals), not nothing")
     }
 
@@ -91,8 +91,12 @@ extension TrackingWorld {
                 isGuarded(one.client)
             else { return }
             // Both tenants use the same addresses and ports for SNAT, so the packet may belong to the sender's own tenant.
-            if one.publicAddress != nil {
-                let (uplink, tuple) = (machine(seen.port.name, like: sender), seen.tuple.reversed)
+            if seen.port.isUplink {
+                // Nor may another server use the port.
+                var forged = seen.tuple.reversed
+                forged.sourcePort += 1000
+                expectNothing(forged, flags, from: seen.port, to: one.client)
+                let (uplink, tuple) = (machine("uplink", like: sender), seen.tuple.reversed)
                 let arrivals = send([frame(tuple, 0, from: uplink, to: one.client)], from: uplink)
                 return require(
                     arrivals.allSatisfy { $0.port.device.tenant == sender.device.tenant },

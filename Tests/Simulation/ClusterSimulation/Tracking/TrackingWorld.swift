@@ -42,8 +42,8 @@ package final class TrackingWorld {
         /// The ports that may get it, and the port number there.
         var servers: [PortPath]
         var service: UInt16
-        /// The address that SNAT gives it.
-        var publicAddress: IPAddress?
+        /// Whether SNAT gives it the address of its uplink.
+        var hasSNAT = false
         /// Where and how its first packet arrived.
         var seen: TrackingCluster.Arrival?
         /// The packets still to be sent, last first.
@@ -62,6 +62,8 @@ package final class TrackingWorld {
 
         /// The ports by which its client may come in, and its replies may leave. Empty: only ``client``.
         var edges: [PortPath] = []
+        /// For an outbound connection: the uplinks by which its replies may come in. Empty: only the one that it leaves by.
+        var returnEdges: [PortPath] = []
 
         var isTCP: Bool { tuple.ipProtocol == IPProtocol.tcp }
     }
@@ -109,8 +111,8 @@ package final class TrackingWorld {
         (self.say, self.isTelling) = (say, isTelling)
         self.hasEdges = hasEdges
         let topology = TrackingNetwork.topology(open: openPort, hasEdges: hasEdges)
-        machines = topology.ports.values.filter { $0.interface != nil && $0.path.name != "uplink2" }.map(\.path)
-            .sorted()
+        machines = topology.ports.values.filter { $0.interface != nil }.map(\.path)
+            .filter { $0.name == "uplink" || !$0.isUplink }.sorted()
         cluster = TrackingCluster(topology, bug: bug, seed: ~seed)
     }
 
@@ -150,6 +152,15 @@ package final class TrackingWorld {
             ?? (family == .ipv4 ? IPAddress(IPv4Address(bits: 0x6440_0001)) : TrackingNetwork.address(99, 1, family))
     }
 
+    private func hasExpectedSource(_ seen: TrackingCluster.Arrival, of one: Connection) -> Bool {
+        guard one.hasSNAT else { return seen.tuple.source == one.tuple.source }
+        // A UDP session may go on that began with fragments, which take another route.
+        return (one.isTCP ? [seen.port] : one.servers).contains { uplink in
+            TrackingNetwork.uplinks[uplink.name].map { TrackingNetwork.address($0, 1, one.tuple.family) }
+                == seen.tuple.source
+        }
+    }
+
     func tellState() {
         guard let lines = watchedPort.map(cluster.describeState) else { return }
         for line in toldState where !lines.contains(line) { say("    - \(line)") }
@@ -180,9 +191,13 @@ package final class TrackingWorld {
 
     /// A connection of a kind that the client can open.
     ///
-    /// - Parameter other: a connection whose source address and port it shares.
-    func plan(from sender: PortPath, port: UInt16, like other: ConnectionTuple? = nil) -> Connection {
-        let client = sender.name == "uplink2" ? machine("uplink", like: sender) : sender
+    /// - Parameters:
+    ///   - other: a connection whose source address and port it shares.
+    ///   - isOutbound: whether it leaves by an uplink if the client can do that.
+    func plan(from sender: PortPath, port: UInt16, like other: ConnectionTuple? = nil, isOutbound: Bool = false)
+        -> Connection
+    {
+        let client = sender.isUplink ? machine("uplink", like: sender) : sender
         let members = TrackingNetwork.members.map { machine($0, like: client) }
         let isBehindFront = client.name == "uplink" || client.name == "remote"
         let isInside = !client.isOutside && !isBehindFront && client.name != "visitor"
@@ -196,11 +211,11 @@ package final class TrackingWorld {
                 ?? new.tuple.destination
             new.tuple.destinationPort = TrackingNetwork.publishedPort(of: client.device.tenant) + port - 80
             new.servers = members
-        } else if isGuarded(client) || client.name == "remote", pick(0..<8) == 0 {
+        } else if isGuarded(client) || client.name == "remote", isOutbound || pick(0..<(hasEdges ? 3 : 8)) == 0 {
             new.tuple.destination = TrackingNetwork.address(
                 TrackingNetwork.uplink, TrackingNetwork.publicServer, family)
             new.servers = [machine("uplink", like: client)]
-            new.publicAddress = TrackingNetwork.address(TrackingNetwork.uplink, 1, family)
+            new.hasSNAT = true
         } else if client.name != "decoy", !members.contains(client), pick(0..<(isBehindFront ? 5 : 2)) > 0 {
             new.tuple.destination = TrackingNetwork.address(9, pick(1...(isBehindFront ? 3 : 2)), family)
             new.servers = members
@@ -261,15 +276,16 @@ package final class TrackingWorld {
             if let reason = excuse(for: rival) { abandon(rival, reason) }
         }
         guard arrivals.count == 1, let seen = arrivals.first, new.servers.contains(seen.port),
-            seen.tuple.source == new.publicAddress ?? new.tuple.source,
+            hasExpectedSource(seen, of: new),
             seen.tuple.destination
-                == (new.publicAddress == nil ? address(of: seen.port, new.tuple.family) : new.tuple.destination),
+                == (seen.port.isUplink ? new.tuple.destination : address(of: seen.port, new.tuple.family)),
             seen.tuple.destinationPort == new.service,
             !connections.contains(where: { $0.seen.map { $0 == seen } == true })
         else { return fail(new, "the first packet of \(new.tuple) from \(new.client) became \(arrivals)") }
-        if seen.tuple.sourcePort != new.tuple.sourcePort, new.publicAddress == nil {
+        if seen.tuple.sourcePort != new.tuple.sourcePort, !new.hasSNAT {
             counts["changed ports", default: 0] += 1
         }
+        if new.hasSNAT, cluster.hasEntry(new.tuple, at: new.client) { counts["lent ports", default: 0] += 1 }
         if unended.remove(seen.tuple) != nil { new.excuse = "sole copy of its predecessor's end lost" }
         let first = Bool.random(using: &random)
         var script = [(Self.synAck, true), (Self.ack, false)]
@@ -296,7 +312,7 @@ package final class TrackingWorld {
         let (flags, isReply) = one.script.removeLast()
         if !isReply, !one.edges.isEmpty { followHash(&one, index) }
         guard let (server, seen) = one.seen else { return }
-        let (sender, receiver) = isReply ? (server, one.client) : (one.client, server)
+        let (sender, receiver) = isReply ? (returnEdge(of: one) ?? server, one.client) : (one.client, server)
         let (sent, wanted) = isReply ? (seen.reversed, one.tuple.reversed) : (one.tuple, seen)
         let isLarge =
             one.isAlwaysLarge && !isReply || mayFragment && !one.isTCP && sent.family == .ipv4 && pick(0..<25) == 0
@@ -336,7 +352,7 @@ package final class TrackingWorld {
         var one = connections[index]
         guard let (server, seen) = one.seen else { return }
         let isByServer = Bool.random(using: &random) || !one.phase.isAnswered
-        let (sender, receiver) = isByServer ? (server, one.client) : (one.client, server)
+        let (sender, receiver) = isByServer ? (returnEdge(of: one) ?? server, one.client) : (one.client, server)
         let (quoted, wanted) = isByServer ? (seen, one.tuple) : (one.tuple.reversed, seen.reversed)
         let back = TrackingCluster.key(of: frame(quoted.reversed, Self.ack, from: sender, to: receiver))
         let error = Frame.icmp(
@@ -345,7 +361,7 @@ package final class TrackingWorld {
             code: quoted.family == .ipv4 ? 4 : 0, rest: 1300,
             data: frame(quoted, Self.ack, from: receiver, to: sender).dropFirst(14))
         let arrivals = deliver([error], of: &one, from: sender)
-        guard one.accepts(arrivals, as: wanted, at: receiver) else {
+        guard one.accepts(arrivals, as: wanted, at: receiver, isError: true) else {
             return fail(
                 one, "an ICMP error about \(quoted) from \(sender) became \(arrivals), not \(wanted) at \(receiver)")
         }

@@ -1,0 +1,80 @@
+// SPDX-License-Identifier: Apache-2.0
+import Fabric
+import FlowTables
+import Topology
+import Wire
+
+/// Outbound connections whose replies may come in by any edge. Only the client's zone has their state: an edge forwards whatever the
+/// rules allow as a reply, and that zone delivers it if it knows the connection.
+///
+/// They are the connections with a ``PortLoan``, and those without stateful NAT that leave a router with several edges, from an
+/// ephemeral port to a lower one. That test keeps the requests of nearly all inbound connections out of these flows.
+extension Simulator {
+    /// Whether the last simulated request belongs to such a connection.
+    mutating func acceptsAnyEdge(_ found: Assumption, from client: PortIndex, to delivery: Delivery) -> Bool {
+        if found.loan != nil { return true }
+        return scope.hasRecords && verdict.translations.isEmpty && !found.readsTranslations
+            && !portRecords[Int(client.value)].isRouter && fabric.isNamedEdge(delivery.port, hasNAT: false)
+            && hasClientPorts(original, asReply: false)
+    }
+
+    /// Whether such a connection's first exit was a port of the same router, or has been removed.
+    mutating func hasChangedOnlyEdge(from key: UInt32, to exit: PortIndex) -> Bool {
+        portRecords[Int(exit.value)].isRouter
+            && fabric.port(ofKey: key).map { fabric.device(of: $0) == fabric.device(of: exit) } != false
+    }
+
+    /// Whether a packet has an ephemeral port on the client's side, and a lower one on the server's.
+    mutating func hasClientPorts(_ packet: FlowKey, asReply: Bool) -> Bool {
+        let ephemeral = PortRange(Self.firstFreePort, .max)
+        return readPort(packet.sourcePort, isSource: true, in: ephemeral) != asReply
+            && readPort(packet.destinationPort, isSource: false, in: ephemeral) == asReply
+    }
+
+    /// Whether a packet without an entry may be such a reply, if no loan has its port.
+    mutating func mayBeUnconfirmedReply(_ packet: FlowKey, at port: PortIndex) -> Bool {
+        scope.hasRecords && !packet.isSYN && packet.destinationPort >= Self.firstFreePort
+            && packet.sourcePort < Self.firstFreePort && fabric.isNamedEdge(port, hasNAT: false)
+    }
+
+    /// Simulates a packet without an entry as a reply. Returns whether the verdict stands. Either way, the verdict also depends on
+    /// all that the last one has read.
+    @inline(never)
+    mutating func attemptUnconfirmedReply(_ packet: borrowing SimulatedPacket, at port: PortIndex, _ zone: UInt16)
+        -> Bool
+    {
+        let (mask, tags) = (verdict.mask, verdict.tags)
+        let obstacle = attempt(packet, at: port, zone, Assumption(role: .reply, isUnconfirmed: true))
+        verdict.mask.formUnion(mask)
+        addTags(tags)
+        readFlags()
+        // Only a loan is reason enough to ask for the client's MAC. Otherwise a scan could fill the queue behind a firewall.
+        return obstacle == nil && verdict.tracking?.role == .reply || verdict.wait != nil && meetsLoan(packet.key)
+    }
+
+    /// Whether the client's own packets with the tuple of the last simulated reply would go where it came from. Otherwise a forged
+    /// source could reach one of the client's other connections.
+    mutating func answersOutboundRequest(_ found: Assumption, from edge: PortIndex, to client: Delivery) -> Bool {
+        guard found.loan != nil || !found.readsTranslations && hasClientPorts(original, asReply: true) else {
+            return false
+        }
+        let saved = (verdict: verdict, original: original, key: key, written: written)
+        var trip = RoundTrip(client: client.port, request: client.key.reply, steps: ruleSteps)
+        let assumption = Assumption(role: .request, target: found.loan?.target ?? 0, isUnconfirmed: true)
+        let request = walk(trip.request, at: client.port, assumption, &trip)
+        var isAnswer = false
+        if request.obstacle == nil, let sent = delivery, acceptsAnyEdge(request, from: client.port, to: sent) {
+            isAnswer =
+                sent.key.tuple == saved.original.tuple.reversed
+                && (found.loan != nil || sent.port == edge || fabric.failoverPeers(of: edge).contains(sent.port))
+                && saved.verdict.connections.allSatisfy { use in verdict.connections.contains { $0.zone == use.zone } }
+        }
+        (verdict, original, key, written) = saved
+        (ingressPort, ruleSteps) = (edge.value, trip.steps)
+        var read = FlowMask()
+        read.bits = trip.mask.bits.reversed
+        verdict.mask.formUnion(read)
+        addTags(trip.tags)
+        return isAnswer
+    }
+}
