@@ -42,6 +42,14 @@ extension ConnectionCollector {
         if case .delivered(let path) = entry.route(from: port, &batch.simulator) { rows = path.rows }
         let row = rows?.first { if case .translation = $0 { true } else { false } } ?? rows?.last
         guard let row, let life = state.life(of: row, now: batch.now) else { return nil }
+        let isTranslatedByRows = if case .translation(let use) = row { !use.isLent } else { false }
+        if !isTranslatedByRows, life.phase == .opening, !life.awaitsPacket(isReturn: false) {
+            // An unconfirmed SYN-ACK passes the reservation, but not the rows. The client's ACK tells of it.
+            for row in rows ?? [] {
+                _ = state.learn(
+                    row.packet(flags: TCPFlags.ack, isReply: true), now: life.used, newEntries: &batch.entries)
+            }
+        }
         // After a hand-over, the server's entry may still carry the replies. They pass the reservation, but not the rows.
         if !life.isFinished, entry.used > life.used + Self.rowLagNanoseconds {
             state.keepAlive(rows ?? [], used: entry.used, newEntries: &batch.entries)

@@ -263,6 +263,11 @@ extension Simulator {
         verdict.connections = (isKnown ? found.connections : []).map {
             ConnectionUse(zone: $0.zone, tuple: $0.tuple.reversed, isNew: false, isReturn: !$0.isReturn)
         }
+        // A loan has translated the reply, so no row has seen it.
+        for var use in isKnown ? found.translations.filter(\.isLent) : [] {
+            use.isReturn = true
+            verdict.translations.append(use)
+        }
         _ = emitReply(at: port)
     }
 }
