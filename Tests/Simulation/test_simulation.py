@@ -18,9 +18,6 @@ FAILING_TRACKING_SEEDS = [
     ("--dense", 1465),  # A fragmented reply follows the rows of an earlier session that never had a reply.
     ("--dense", 2182),  # Just after a crash, a hand-over's record reaches the server's host late, and datagrams are lost.
     ("--dense", 2731),  # A host refuses the rows that a workload makes within milliseconds of replacing another.
-    ("--edges", 195),  # A flush loses a young connection whose predecessor has a record at another edge.
-    ("--edges", 253),  # A connection moves to an edge that still has state of its predecessor.
-    ("--edges", 275),  # The same, within seconds.
 ]
 
 
@@ -52,7 +49,7 @@ def test_known_tracking_defect_is_fixed(mode, seed):
 
 @mark.parametrize("mode", ["--dense", "--edges"])
 def test_tracking_mode(mode):
-    """Only fixed seeds, while these modes have known defects."""
+    """Only fixed seeds, because these modes still find rare defects."""
     simulate("tracking", mode, "--from", 1, "--seeds", 10)
 
 

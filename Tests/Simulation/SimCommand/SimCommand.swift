@@ -41,7 +41,7 @@ struct SimCommand: AsyncParsableCommand {
     @Flag(help: "With --mutants: search for the first life that shows it.") var search = false
     @Flag(help: "With --tracking: few clients and source ports, and no intruders, so that connections meet more often.")
     var dense = false
-    @Flag(help: "With --tracking: announced VIPs and two uplinks, whose clients change between edges.") var edges =
+    @Flag(help: "With --tracking: announced VIPs and three uplinks, whose clients change between edges.") var edges =
         false
 
     private var watched: (client: Int, port: UInt16)? {

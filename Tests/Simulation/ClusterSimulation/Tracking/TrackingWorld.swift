@@ -73,7 +73,7 @@ package final class TrackingWorld {
     let machines: [PortPath]
     let say: (String) -> Void
     let isTelling: Bool
-    /// Whether outside clients use announced VIPs and two uplinks, and change between their edges.
+    /// Whether outside clients use announced VIPs and three uplinks, and change between their edges.
     let hasEdges: Bool
     var connections: [Connection] = []
     var finished: [Connection] = []
