@@ -44,7 +44,7 @@ extension PacketThread {
         let key = packet.key
         guard key.ipProtocol == IPProtocol.tcp, !isArrival(key),
             key.tcpFlags & (TCPFlags.syn | TCPFlags.ack | TCPFlags.rst) == TCPFlags.ack,
-            simulator.verdict.missed.contains(where: state.wasEnded)
+            simulator.verdict.missed.contains(where: { state.wasEnded($0) && !isOnlyDoubted($0) })
         else { return }
         simulator.refuse(.connectionEnded)
         let acknowledgement = Int(packet.layout.transport) + 8
@@ -58,5 +58,11 @@ extension PacketThread {
             sequence: UInt32(bigEndian: packet.bytes.loadUnaligned(fromByteOffset: acknowledgement, as: UInt32.self)),
             flags: UInt8(TCPFlags.rst))
         thread.execute([.output(number)], on: OwnedPacket(bytes: reset))
+    }
+
+    /// Whether the last simulated packet has matched a row that it also asks for. An ended connection has no rows, so that row
+    /// belongs to a later connection with the same tuple.
+    private func isOnlyDoubted(_ missed: MissedState) -> Bool {
+        simulator.verdict.translations.contains { !$0.isNew && missed == .translation($0.original, zone: $0.zone) }
     }
 }
