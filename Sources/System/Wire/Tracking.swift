@@ -35,7 +35,7 @@ public struct TrackingLabel: Sendable, Hashable {
     public var isClient: Bool
     /// For a client: the tunnel key of the server's port. For a server: the connection's ``TrackingPass/claimant``.
     public var peer: UInt32
-    /// ``hash(ofTarget:port:)`` of the translated destination; 0 without DNAT.
+    /// ``hash(ofTarget:port:)`` of the translated destination, or an even number for lent SNAT ports. 0 without NAT.
     public var target: UInt32 = 0
     /// The Ethernet addresses of the client's packets.
     public var clientMAC = MACAddress.zero
@@ -73,7 +73,7 @@ public struct TrackingLabel: Sendable, Hashable {
 
     public init(isClient: Bool, peer: UInt32) { (self.isClient, self.peer) = (isClient, peer) }
 
-    /// Never 0, and the same in all runs.
+    /// Always odd, and the same in all runs.
     public static func hash(ofTarget address: IPAddress, port: UInt16) -> UInt32 {
         let hash = mix(address.high ^ 0xe703_7ed1_a0b4_28db, address.low ^ 0x9e37_79b9_7f4a_7c15)
         return UInt32(truncatingIfNeeded: mix(hash ^ UInt64(port), 0x8ebc_6af0_9c88_c6e3)) | 1
