@@ -14,8 +14,6 @@ ALL_RUNS = {"raft": SEEDS, "flows": FLOW_SEEDS, "keys": SEEDS, "tracking": by_de
 MUTANT_RUNS = {"raft": 20_000, "flows": 1000, "keys": 1000, "tracking": 100}
 # Known defects. `--tracking MODE --replay SEED` shows each. Almost any change to tracking gives a seed another run.
 FAILING_TRACKING_SEEDS = [
-    ("", 2200236),  # A fragmented datagram to a published port revives an idle session whose tuple another host's has taken.
-    ("", 2200655),  # Just after its server has moved, a connection to a published port gets the tuple of a closing one.
     ("--dense", 1220),  # A restore prolongs an idle UDP entry, which then takes its tuple back from a later session.
     ("--dense", 1465),  # A fragmented reply follows the rows of an earlier session that never had a reply.
     ("--dense", 2182),  # Just after a crash, a hand-over's record reaches the server's host late, and datagrams are lost.

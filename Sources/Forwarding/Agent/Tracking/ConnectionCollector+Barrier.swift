@@ -60,7 +60,7 @@ extension ConnectionCollector {
             progress.barriers.append(Barrier(zones: closed, began: now, hasLostEntries: trustsOwnRecords))
             prepare(closed, now: now)
             // Existing connections then don't wait for the other hosts, except at the servers of published ports.
-            if trustsOwnRecords { restore(closed, isClosed: true, isEarly: true, now: now) { _, _ in true } }
+            if trustsOwnRecords { restore(closed, isClosed: true, isEarly: true, now: now) { _ in true } }
         }
         progress.barriers = progress.barriers.compactMap { advance($0, now: now) }
         let incomplete = Set(progress.barriers.flatMap(\.zones.keys))
@@ -104,8 +104,13 @@ extension ConnectionCollector {
             // This host's own clients may have young connections with these ports, too.
             publish(toward: Set(barrier.zones.values), now: now)
             let answered = Set(view.peers.filter { awaited.contains($0.value) && isComplete }.keys.map(Tag.host))
-            restore(barrier.zones, isClosed: !barrier.isOpen, now: now) { host, isOwned in
-                !answered.contains(host) || isOwned && old.hasLostEntries
+            let restored = view.zonesByTrackingID(barrier.zones.keys)
+            let published = self.view.withLock { view in
+                view.zonesByTrackingID(Set(view.keys.keys).subtracting(view.incomplete).subtracting(view.closed))
+            }
+            restore(barrier.zones, isClosed: !barrier.isOpen, now: now) { record in
+                if record.value.host == view.host { return published[record.key.owner] == nil }
+                return !answered.contains(record.value.host) || restored[record.key.owner] != nil && old.hasLostEntries
             }
             if !isComplete { counted.withLock { $0.timeouts += 1 } }
             barrier.isOpen = true
@@ -136,10 +141,10 @@ extension ConnectionCollector {
     }
 
     /// - Parameter isClosed: whether nothing has opened connections in the zones, so that records win against their entries.
-    /// - Parameter isOutdated: whether a host's record may lag behind its entry, given whether one of the zones owns that.
+    /// - Parameter isOutdated: whether a record may lag behind its entry.
     /// - Parameter isEarly: whether the other hosts have yet to answer.
     private func restore(
-        _ zones: [UInt16: UInt32], isClosed: Bool, isEarly: Bool = false, now: UInt64, isOutdated: (Tag, Bool) -> Bool
+        _ zones: [UInt16: UInt32], isClosed: Bool, isEarly: Bool = false, now: UInt64, isOutdated: (StoredRecord) -> Bool
     ) {
         withBatch(now) { batch in
             let zoneOfPort = batch.view.zonesByTrackingID(zones.keys)
@@ -149,18 +154,21 @@ extension ConnectionCollector {
             }
             var entries: [DatapathConnection] = []
             let ranked = records.filter { !contradictsRows($0) && !isSuperseded($0) }.map {
-                (rank: rank(of: $0, isOutdated: isOutdated($0.value.host, zoneOfPort[$0.key.owner] != nil)), record: $0)
+                (rank: rank(of: $0, isOutdated: isOutdated($0)), record: $0)
             }
             for var record in ranked.sorted(by: { ($0.rank, $0.record.stamp) > ($1.rank, $1.record.stamp) }).map(
                 \.record)
             {
-                // Uses are replicated rarely.
-                record.used = now
-                // The connection may have gone on in an entry that was lost.
-                if isOutdated(record.value.host, zoneOfPort[record.key.owner] != nil) {
+                if hasLostServerTuple(record) {
+                    // Its next datagram then gets another source port.
+                    record.value.phase = .unanswered
+                } else if isOutdated(record) {
+                    // The connection may have gone on in an entry that was lost.
                     if record.value.phase.isHalfOpen { record.value.phase = .open }
                     if record.value.phase == .unanswered { record.value.phase = .answered }
                 }
+                // Uses are replicated rarely.
+                record.used = now
                 if let zone = zoneOfPort[record.key.owner], !omissions.contains(.clientRestore) {
                     entries.append(DatapathConnection(client: record, in: zone))
                 }
@@ -207,6 +215,16 @@ extension ConnectionCollector {
             return false
         }
         return holder.key.owner == record.key.owner && holder.stamp > record.stamp && !contradictsRows(holder)
+    }
+
+    /// Whether the server has since answered another UDP session with a record's tuple. Other hosts keep a record for a while
+    /// after its session has expired.
+    private func hasLostServerTuple(_ record: StoredRecord) -> Bool {
+        guard record.value.phase == .answered, record.value.isOwnedByEntry,
+            let holder = state.liveRecord(of: record.value.delivered.reversed, sentBy: record.value.server)
+        else { return false }
+        return holder.key.tuple != record.key.tuple && holder.value.phase == .answered && holder.stamp > record.stamp
+            && holder.used > record.used
     }
 
     /// Whether a record is the reservation of an earlier connection. Rows own the present one, and reach other hosts sooner.
