@@ -58,12 +58,12 @@ class ServerPool:
             listener.listen()
         return listener
 
-    def connect(self, destination, protocol, source_port=None):
+    def connect(self, destination, protocol, source_port=None, port=PORT):
         client = socket_at(self.client, FAMILIES[6 if ":" in destination else 4], protocol)
         client.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         client.settimeout(10 * SLOWNESS)
         client.bind(("", source_port or next(self.source_ports)))
-        client.connect((destination, PORT))
+        client.connect((destination, port))
         if protocol == UDP:
             client.send(b"?")
         (listener,), _, _ = select.select(self.listeners, [], [], 10 * SLOWNESS)
