@@ -14,7 +14,7 @@ SUPPORT = {
     "System/harness": "*.py",
     "System/parity": "*.py",
     "System/Cluster": "build-release checks.py cluster.py formats.py hosts.py lan.py logs.py old_commands.py pings.py server_pool.py shop.py uplink_site.py "
-                      "host_site.py proxmox.py servers.py timing.py",
+                      "gateway_site.py host_site.py proxmox.py servers.py timing.py",
     "System/Console": "console.py forms.py run stage.py",
     "System/Encryption": "rig.py scenes.py wire.py",
     "System/Guests": "adoption.sh balancing.sh bench.sh boot doctor.sh founding.sh image kubernetes.sh lib.sh mishaps.sh "
