@@ -23,7 +23,7 @@ package struct DesiredHostState: Sendable, Equatable {
         /// Destinations that the router may send elsewhere than to the host.
         var routed: [Prefix]
         /// Empty before ``TunnelKeys/trackingFormat``.
-        var services: [PublishedService] = []
+        var frontends: [Frontend] = []
         /// The same, or everything if they are too many for packet rules.
         var inside: [Prefix] { routed.count <= Outside.mostEntries ? routed : Transit.families.map(Prefix.all) }
         var bound: String { HostInterface.name(outsideOf: router) }
@@ -104,7 +104,7 @@ package struct DesiredHostState: Sendable, Equatable {
         for router in topology.forwards(host) ? topology.outsideRouters : [] {
             add(router, topology, host)
             if hasEntryAddresses {
-                egresses[egresses.count - 1].services = topology.publishedServices(
+                egresses[egresses.count - 1].frontends = topology.publishedFrontends(
                     of: router, on: host, containers: containers)
             }
         }
@@ -166,7 +166,7 @@ package struct DesiredHostState: Sendable, Equatable {
         var attachment = attachments.first { $0.bridge == port.path.device }
         // An attachment bypasses the router, and makes every client look like the host.
         let filters = [router?.filters, topology.bridges[port.path.device]?.filters, port.filters]
-        if egress?.services.isEmpty == false,
+        if egress?.frontends.isEmpty == false,
             attachment?.isInGroup == true || !topology.security(of: port).isEmpty
                 || filters.contains(where: { $0?.inbound != nil || $0?.outbound != nil })
         {

@@ -190,10 +190,10 @@ package struct HostPlan: Sendable {
                     address: item.address?.isUnspecified == true ? nil : item.address,
                     ports: item.port...item.ports.last, target: target, targetPort: item.target, mark: mark)
                 forward.link = pair.name
-                if let service = egress?.services.first(where: { $0.ports == item && $0.owner == published.owner }) {
-                    forward.entry = service.entries.first { $0.family == target.family }
+                if let frontend = egress?.frontends.first(where: { $0.has(item) && $0.owner == published.owner }) {
+                    forward.entry = frontend.entries.first { $0.family == target.family }
                     // A container's replies come to this host without any state, unless the router has another route to the client.
-                    if service.isOfContainer {
+                    if frontend.isOfContainer {
                         forward.entryClients = egress?.inside.filter { $0.family == target.family }
                     }
                 }

@@ -57,7 +57,7 @@ extension Search {
                 ?? true
         // Other translations may lead to a VIP, or treat its servers differently.
         case VIP.kind, Pool.kind:
-            redirections.count == region.published.count
+            redirections.count == region.listedFrontends.count
                 && region.routers.allSatisfy { $0.translation.isEmpty && $0.publications.allSatisfy { $0.pool == nil } }
         default: false
         }

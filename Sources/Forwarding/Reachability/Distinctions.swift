@@ -83,9 +83,9 @@ struct Distinctions {
             let tracked = region.whole.routers[router.path].map(region.trackedServers) ?? [:]
             let ofVIPs: [UInt16] = indirect + tracked.keys.compactMap { Service.parts(of: $0).port }
             let served = (members.compactMap(\.port) + ofVIPs).map { PortRange($0, $0) }
+            let listed = (router.vipFrontends + router.translation.published).flatMap { $0.ports + $0.targets }
             found[.router(router.path)] = Distinctions(
-                rules.map(\.condition), ports: targets + served + router.translation.virtual.flatMap(\.ports),
-                of: router.key)
+                rules.map(\.condition), ports: targets + served + listed, of: router.key)
         }
         for case let port? in model.ports.keys.map({ region.whole.ports[$0] }) {
             let tenant = port.path.device.tenant

@@ -91,7 +91,8 @@ extension Search {
     {
         let view = viewer.map { TenantView($0, self) }
         let frontends = Set(
-            partition.vips.filter { viewer ?? $0.path.tenant == $0.path.tenant }.flatMap(\.endpoints).map(\.address))
+            partition.frontends.filter { $0.isInRouter && viewer ?? $0.device.tenant == $0.device.tenant }.map(
+                \.address))
         var rows: [Row: Set<ConnectionTuple>] = [:]
         for (way, passages) in ways {
             var to = end(way.to, way.destination, isDeclared: way.isToDeclared, view)

@@ -24,8 +24,8 @@ struct Partition {
     /// The ports and the VIP objects of the parties that name an origin.
     private(set) var namedPorts: [Party: Set<PortPath>] = [:]
     private(set) var namedVIPs: [Party: Set<DevicePath>] = [:]
-    /// The VIP objects of all versions, and their ports by address.
-    private(set) var vips: [VIP] = []
+    /// The frontends of all versions, and their ports by address.
+    private(set) var frontends: [Frontend] = []
     private(set) var endpoints: [IPAddress: Services] = [:]
     private var marks = AddressMarks([])
     private var classOfMark: [Int: Int] = [:]
@@ -45,12 +45,13 @@ struct Partition {
         var named = Set(versions.flatMap(\.namedPorts))
         for case .network(let network) in parties { stated.insert(Addresses(networks: [network])) }
         for case .port(let path) in parties { named.insert(path) }
-        for (version, region) in versions.enumerated() {
+        for region in versions {
             families.formUnion(region.networks.map(\.family))
-            vips += region.vips.filter { version == 0 || versions[0].whole.vips[$0.path] != $0 }
+            let known = Set(frontends)
+            frontends += region.frontends.filter { known.isEmpty || !known.contains($0) }
         }
-        for frontend in vips.flatMap(\.endpoints) {
-            endpoints[frontend.address, default: Services()].formUnion(frontend.services)
+        for frontend in frontends where frontend.isInRouter {
+            if let address = frontend.address { endpoints[address, default: Services()].formUnion(frontend.services) }
         }
         for party in parties {
             guard let origin = party.origin else { continue }

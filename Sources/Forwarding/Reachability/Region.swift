@@ -16,7 +16,8 @@ struct Region {
     private(set) var machines: [Port] = []
     /// Those that bridges and ports name.
     private(set) var networks: Set<Prefix> = []
-    private(set) var published: [PublishedEntry] = []
+    /// All frontends but those of ``vips``.
+    private(set) var listedFrontends: [Frontend] = []
     /// The `allowed` of ports in security groups, by bridge.
     private var allowed: [DevicePath: Set<Prefix>] = [:]
 
@@ -66,8 +67,11 @@ struct Region {
                 }
             }
         }
-        published = findPublished()
+        listedFrontends = findListedFrontends()
     }
+
+    var publishedPorts: [Frontend] { listedFrontends.filter { $0.hosts != nil } }
+    var frontends: [Frontend] { listedFrontends + vips.flatMap(\.frontends) }
 
     /// The part that belongs to a tenant and to those it is directly linked to, such as its provider. Other links dangle.
     func withoutNeighbors(of tenant: String) -> Region {
@@ -138,12 +142,9 @@ struct Region {
         routers.flatMap { router in
             let tenant = router.path.tenant
             var found = router.translation.floating.map { (tenant, Addresses(addresses: [$0.address]), [$0.target]) }
-            for entry in published where entry.router == router.path {
-                found.append((tenant, Addresses(addresses: entry.service.entries), entry.servers))
-            }
-            for virtual in router.translation.virtual {
-                let members = whole.pools[DevicePath(tenant: tenant, name: virtual.pool)]?.members ?? []
-                found.append((tenant, Addresses(addresses: [virtual.address]), members.map(\.address)))
+            for frontend in listedFrontends where frontend.device == router.path {
+                let own = frontend.isInRouter ? [frontend.address].compactMap(\.self) : []
+                found.append((tenant, Addresses(addresses: own), servers(of: frontend)))
             }
             for rule in router.translation.rules {
                 guard case .destination(let target) = rule.action else { continue }

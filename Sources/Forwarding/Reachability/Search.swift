@@ -18,7 +18,7 @@ struct Way: Hashable {
     var isThroughHost = false
     /// `nil`: wherever client and server run.
     var placement: Placement?
-    /// For a port of a VIP object, its address in place of the whole class.
+    /// For a port of a VIP, its address in place of the whole class.
     var frontend: IPAddress?
 }
 
@@ -60,6 +60,8 @@ struct Search {
     /// The ports that may appear as ``TerminalID/server(_:)``.
     private let singleServers: [Terminal]
     private let hostRouted: Addresses
+    /// The frontends that hosts publish.
+    let published: Set<Frontend>
 
     init(_ region: Region, _ partition: Partition, tenant: String?, budget: Budget) {
         self.region = region
@@ -82,6 +84,7 @@ struct Search {
         }
         byID = Dictionary(uniqueKeysWithValues: (terminals + singleServers).map { ($0.id, $0) })
         hostRouted = region.hostRouted
+        published = Set(region.frontends.filter { $0.hosts != nil })
         let ofRouters = region.redirections
         // Only a VIP that another translation leads to is a step on the way from other addresses.
         let targets = Set(ofRouters.flatMap(\.to) + region.vips.flatMap(region.whole.servers).map(\.address))
@@ -146,17 +149,13 @@ struct Search {
             from.tenant != nil && to.tenant != nil
             ? [] : terminals.filter { if case .trunk = $0.port.vlan { true } else { false } }
         noteGaps(of: clients + servers + trunks, hasStrangers: from.tenant == nil)
-        var found: [Way: [OpenServices]] = [:]
         notePublishedGaps(of: servers, hasStrangers: from.tenant == nil)
         noteUnknownHosts(from: clients, to: to, servers)
-        if question.includesWaysThroughHosts {
-            found = waysThroughHosts(
-                from: clients, in: from, to: to,
-                destinations: all, Services(services), family)
-        }
+        var found: [Way: [OpenServices]] = [:]
+        let hasPublishedPorts = !region.publishedPorts.isEmpty
         var pairs = 0
-        for client in clients where !budget.isSpent {
-            let published = client.port.path.isOutside ? published(by: client.port.path.device, to: to) : nil
+        // Hosts send nothing but the clients of frontends.
+        for client in clients where !client.port.path.isOutside && !budget.isSpent {
             for (source, address) in sources(of: client, in: from) where family ?? address.family == address.family {
                 for destination in isFocused(client.id) ? all : focused {
                     if budget.isSpent { return found }
@@ -168,11 +167,9 @@ struct Search {
                             $0 != address && !client.declared.contains($0)
                         }),
                         target.family == address.family,
-                        published != nil || region.published.isEmpty || !Transit.contains(Prefix(target))
+                        !hasPublishedPorts || !Transit.contains(Prefix(target))
                     else { continue }
-                    let asked =
-                        published.map { ($0[target] ?? Services()).intersection(Services(services)) }
-                        ?? partition.endpoints[target].map(Services(services).subtracting) ?? Services(services)
+                    let asked = Services(services).subtracting(partition.endpoints[target] ?? Services())
                     walk(FirstPacket(source: address, destination: target, service: 0), asked, from: client) {
                         arrival, passage in
                         guard isFocused(client.id) || isFocused(arrival.at), ends(arrival, target, in: to) else {
@@ -188,8 +185,8 @@ struct Search {
                 }
             }
         }
-        if !partition.vips.isEmpty {
-            addVIPWays(to: &found, question, wanted: wanted, focused: inFocus, vips, isFocused)
+        if !partition.frontends.isEmpty {
+            addFrontendWays(to: &found, question, wanted: wanted, focused: inFocus, vips, isFocused)
         }
         return found
     }
@@ -238,7 +235,7 @@ struct Search {
         }
     }
 
-    func ends(_ arrival: ProbeResult.Arrival, _ asked: IPAddress, in party: Party) -> Bool {
+    func ends(_ arrival: ProbeResult.Arrival, _ asked: IPAddress, in party: Party, isTranslated: Bool = false) -> Bool {
         let server = byID[arrival.at]
         switch party {
         case .anything: return true
@@ -246,11 +243,11 @@ struct Search {
             return server != nil && isForeign(arrival.at) || server?.port.leadsOutside == true
                 || server?.leadsOutside == true && !arrival.isDeclared
         case .network(let network):
-            let isTranslated =
+            let isAtServer =
                 arrival.isDeclared && !isForeign(arrival.at)
-                && (arrival.vip != nil || redirected.contains(asked.number))
-            return network.contains(asked) && !asked.isUnspecified || Transit.isEntry(asked) && namesHosts(party)
-                || isTranslated && asked.family == network.family
+                && (isTranslated || arrival.vip != nil || redirected.contains(asked.number))
+            return network.contains(asked) && !asked.isUnspecified
+                || isAtServer && asked.family == network.family
                     && server?.declared.contains(where: network.contains) == true
         default: return server.map { includes(party, $0) } ?? false
         }
@@ -276,7 +273,6 @@ struct Search {
     private func destinations(of servers: [Terminal], _ party: Party) -> Addresses {
         var found = servers.contains { !$0.beyond.isEmpty } ? .routed : Addresses(servers.flatMap(\.addresses.ranges))
         if case .network(let network) = party { found = Addresses(networks: [network]) }
-        if namesHosts(party) { found.formUnion(Addresses(networks: Transit.families.map(Transit.entryNetwork))) }
         var before: Addresses?
         while exchange(&before, with: found) != found, budget.take(redirections.count / 4) {
             for redirection in redirections where redirection.to.contains(where: { found.contains($0.number) }) {

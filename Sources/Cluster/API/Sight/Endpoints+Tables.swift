@@ -105,11 +105,10 @@ struct TableEndpoints {
             {
                 return nil
             }
-            let owner = if case .container(let port) = frontend.source { "\(port)" } else { "\(frontend.device)" }
             var row = PublishedAnswer(
                 hosts: hosts.sorted(), address: address?.description,
                 protocol: IPProtocol.name(of: frontend.ipProtocol),
-                ports: "\(frontend.ports[0])", targets: "\(frontend.targets[0])", owner: owner)
+                ports: "\(frontend.ports[0])", targets: "\(frontend.targets[0])", owner: frontend.owner)
             row.workload = frontend.workload?.description
             row.pool = frontend.pools.last?.description
             row.vip = frontend.vip?.description

@@ -21,7 +21,7 @@ package struct PolicyTables: @unchecked Sendable {  // the memory that views poi
     private var pools = PagedArray<PoolProgram?>()
     private var pathOfPool = PagedArray<DevicePath>()
     private var deletedPools = 0
-    package private(set) var vips = VIPTables()
+    package private(set) var frontends = FrontendTables()
     private var indexOfPool = TreeDictionary<DevicePath, Int32>()
     /// Words in a bitmap of the largest chain.
     package var words = 0
@@ -111,9 +111,9 @@ package struct PolicyTables: @unchecked Sendable {  // the memory that views poi
     /// Call this after ``updatePools(_:_:on:)``.
     mutating func updateVIPs(_ changed: Set<DevicePath>, from old: Topology, to new: Topology) {
         let poolIndices = indexOfPool
-        for router in vips.update(changed, from: old, to: new, poolIndex: { poolIndices[$0] ?? -1 }) {
+        for router in frontends.update(changed, from: old, to: new, poolIndex: { poolIndices[$0] ?? -1 }) {
             guard let index = indexOfTranslation[router], let old = translationPrograms[Int(index)] else { continue }
-            let program = TranslationProgram(old, vips: vips.ofRouter[router] ?? RouterVIPs())
+            let program = TranslationProgram(old, vips: frontends.ofRouter[router] ?? RouterFrontends())
             (translationPrograms[Int(index)], translations[Int(index)]) = (program, program.view)
         }
     }
@@ -130,7 +130,9 @@ package struct PolicyTables: @unchecked Sendable {  // the memory that views poi
     ///
     /// - Parameter ports: the router's ports.
     mutating func updateTranslation(of router: Router, _ ports: [TranslationProgram.RouterPort]) -> Int32 {
-        guard !router.translation.isEmpty || vips.ofRouter[router.path] != nil else {
+        let poolIndices = indexOfPool
+        frontends.update(router.path, to: router) { poolIndices[$0] ?? -1 }
+        guard !router.translation.isEmpty || frontends.ofRouter[router.path] != nil else {
             removeTranslation(of: router.path)
             return -1
         }
@@ -147,11 +149,11 @@ package struct PolicyTables: @unchecked Sendable {  // the memory that views poi
         let old = translations[Int(index)]?.pointee
         let lists = (destination: old?.destinationChain ?? reserveChain(), source: old?.sourceChain ?? reserveChain())
         let program = TranslationProgram(
-            router, ports, vips: vips.ofRouter[router.path] ?? RouterVIPs(), chains: lists,
+            router, ports, vips: frontends.ofRouter[router.path] ?? RouterFrontends(), chains: lists,
             group: { indexOfGroup[DevicePath(tenant: router.path.tenant, name: $0)] ?? -1 },
-            pool: { name in
-                let index = indexOfPool[DevicePath(tenant: router.path.tenant, name: name)] ?? -1
-                return (index, index < 0 ? [] : pools[Int(index)]?.members ?? [])
+            members: { name in
+                indexOfPool[DevicePath(tenant: router.path.tenant, name: name)].flatMap { pools[Int($0)] }?.members
+                    ?? []
             })
         put(program.destinationList, at: lists.destination)
         put(program.sourceList, at: lists.source)
@@ -177,6 +179,7 @@ package struct PolicyTables: @unchecked Sendable {  // the memory that views poi
     /// Removes the translations of a router. Their places stay unused.
     mutating func removeTranslation(of router: DevicePath) {
         guard let index = indexOfTranslation[router] else { return }
+        frontends.update(router, to: nil) { _ in -1 }
         indexOfTranslation[router] = nil
         translations[Int(index)] = nil
         translationPrograms[Int(index)] = nil

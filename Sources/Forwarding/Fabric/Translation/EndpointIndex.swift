@@ -2,16 +2,20 @@
 import Topology
 import Wire
 
-/// An address and port that a VIP object listens on, or forwards to.
+/// An address and ports that a frontend listens on, or that a VIP object forwards to.
 package struct EndpointRecord: Hashable, Comparable, Sendable {
     var address: IPAddress
     var ipProtocol: UInt8
-    var port: UInt16
-    /// Index in ``VIPTables``.
-    var vip: Int32 = -1
+    /// Records of one rank don't overlap, unless they have the same single port. The lower rank wins.
+    var rank: UInt8 = 0
+    var ports: PortRange
+    /// Index in ``FrontendTables``.
+    var frontend: Int32 = -1
 
     package static func < (a: Self, b: Self) -> Bool {
-        a.address != b.address ? a.address < b.address : (a.ipProtocol, a.port, a.vip) < (b.ipProtocol, b.port, b.vip)
+        if a.address != b.address { return a.address < b.address }
+        return (a.ipProtocol, a.rank, a.ports.last, a.frontend, a.ports.first)
+            < (b.ipProtocol, b.rank, b.ports.last, b.frontend, b.ports.first)
     }
 }
 
@@ -19,6 +23,8 @@ package struct EndpointRecord: Hashable, Comparable, Sendable {
 package struct EndpointView {
     /// In order; none is empty.
     fileprivate var pages = UnsafeBufferPointer<UnsafeBufferPointer<EndpointRecord>>(start: nil, count: 0)
+
+    static let lastRank: UInt8 = 1
 
     package var isEmpty: Bool { pages.isEmpty }
 
@@ -33,7 +39,7 @@ package struct EndpointView {
 
     /// Whether any record has the address, and how many of its leading bits decide that.
     package func holds(_ address: IPAddress) -> (isMember: Bool, bits: Int) {
-        let (before, next) = neighbors(of: EndpointRecord(address: address, ipProtocol: 0, port: 0))
+        let (before, next) = neighbors(of: EndpointRecord(address: address, ipProtocol: 0, ports: PortRange(0, 0)))
         if next?.address == address { return (true, address.family.width) }
         func bits(apartFrom other: IPAddress?) -> Int {
             guard let other, other.family == address.family else { return 0 }
@@ -42,13 +48,29 @@ package struct EndpointView {
         return (false, max(bits(apartFrom: before?.address), bits(apartFrom: next?.address)))
     }
 
-    /// The first VIP with an endpoint, and the ports around it that have the same result.
-    package func find(_ address: IPAddress, _ port: UInt16, _ ipProtocol: UInt8) -> (vip: Int32?, range: PortRange) {
-        var (before, next) = neighbors(of: EndpointRecord(address: address, ipProtocol: ipProtocol, port: port))
-        if before?.address != address || before?.ipProtocol != ipProtocol { before = nil }
-        if next?.address != address || next?.ipProtocol != ipProtocol { next = nil }
-        if let next, next.port == port { return (next.vip, PortRange(port, port)) }
-        return (nil, PortRange(before.map { $0.port + 1 } ?? 0, next.map { $0.port - 1 } ?? .max))
+    /// The first frontend with an endpoint, and the ports around it that have the same result.
+    package func find(_ address: IPAddress, _ port: UInt16, _ ipProtocol: UInt8) -> (index: Int32?, range: PortRange) {
+        var key = EndpointRecord(address: address, ipProtocol: ipProtocol, ports: PortRange(port, port))
+        var range = PortRange(0, .max)
+        while true {
+            var (before, next) = neighbors(of: key)
+            if before?.address != address || before?.ipProtocol != ipProtocol { before = nil }
+            if next?.address != address || next?.ipProtocol != ipProtocol { next = nil }
+            if let next, next.rank == key.rank {
+                if next.ports.contains(port) {
+                    return (
+                        next.frontend, PortRange(max(range.first, next.ports.first), min(range.last, next.ports.last))
+                    )
+                }
+                range = PortRange(range.first, min(range.last, next.ports.first - 1))
+            }
+            if let before, before.rank == key.rank {
+                range = PortRange(max(range.first, before.ports.last + 1), range.last)
+            }
+            // Records of a higher rank would follow.
+            guard next != nil, key.rank < Self.lastRank else { return (nil, range) }
+            key.rank += 1
+        }
     }
 }
 

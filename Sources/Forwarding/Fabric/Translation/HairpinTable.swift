@@ -54,7 +54,7 @@ extension Topology {
             let pool = pools[DevicePath(tenant: router.path.tenant, name: name)]
             found.formUnion(pool?.members.map(\.address) ?? [])
         }
-        for rule in router.translation.rules where rule.origin == .configured {
+        for rule in router.translation.rules {
             guard case .destination(let target) = rule.action else { continue }
             found.formUnion((0..<target.count).map(target.address))
         }

@@ -40,7 +40,7 @@ private struct PortUnion {
     }
 }
 
-/// The servers of a router's DNAT rules.
+/// The servers of a router's DNAT rules, and the workloads behind its published ports.
 struct RuleServers {
     private var ports: [ServerPorts.Service: PortUnion] = [:]
 
@@ -60,6 +60,13 @@ struct RuleServers {
         }
     }
 
+    mutating func add(_ frontend: Frontend) {
+        for server in frontend.servers where frontend.address?.family ?? server.family == server.family {
+            ports[.init(address: server, ipProtocol: frontend.ipProtocol), default: PortUnion()].add(
+                frontend.targets, isNamed: true)
+        }
+    }
+
     var entries: [ServerEntry] {
         ports.flatMap { service, union in
             union.ranges.map { ServerEntry(service.address, service.ipProtocol, $0.ports, isTarget: $0.isTarget) }
@@ -72,8 +79,7 @@ struct PoolUse {
     private var ports: [UInt8: PortUnion] = [:]
 
     mutating func add(_ vip: VirtualAddress) {
-        let asked = vip.ports.map { PortRange($0.first &+ vip.portOffset, $0.last &+ vip.portOffset) }
-        ports[vip.ipProtocol, default: PortUnion()].add(asked, isNamed: true)
+        ports[vip.ipProtocol, default: PortUnion()].add(Array(vip.ports), isNamed: true)
     }
 
     func entries(of members: [PoolMember]) -> Set<ServerEntry> {

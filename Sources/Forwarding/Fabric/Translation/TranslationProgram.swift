@@ -31,25 +31,27 @@ package struct TranslationView {
     package var router: Tag
     /// See ``Translation/vipEntries``; 0: none.
     package var vipEntryNumber: UInt16
-    /// The frontends of VIP objects. ``redirected`` and ``internalAddresses`` lack their servers.
-    package var vips = EndpointIndex.empty.view
+    package var frontends = EndpointIndex.empty.view
+    /// Whether the router has VIP objects. ``redirected`` and ``internalAddresses`` lack their servers.
+    package var hasVIPObjects = false
 
-    fileprivate func adding(_ objects: RouterVIPs) -> Self {
+    fileprivate func adding(_ objects: RouterFrontends) -> Self {
         var view = self
-        view.vips = objects.frontends.view
+        view.frontends = objects.frontends.view
+        view.hasVIPObjects = objects.hasObjects
         (view.serverPorts.ofVIPs, view.targetPorts.ofVIPs) = (objects.servers.view, objects.servers.view)
         return view
     }
 }
 
-/// Target of a rule or a virtual address.
+/// Target of a rule or a frontend.
 package struct TargetRecord: Sendable {
     /// The address that is translated, and where the new one comes from.
     package enum Kind: UInt8, Sendable { case destination, source, masquerade, pool }
     package var kind: Kind
     /// Whether ports are translated as well.
     package var hasPorts: Bool
-    /// Index of the rule in its router's list. Virtual addresses follow the rules.
+    /// Index of the rule in its router's list. Its frontends follow the rules; VIP objects have -1.
     package var rule: Int32
     package var first: IPAddress
     package var count: Int
@@ -58,7 +60,7 @@ package struct TargetRecord: Sendable {
     package var base: Int32
     /// Index of the pool; -1: none, or it doesn't exist.
     package var pool: Int32 = -1
-    /// See ``VirtualAddress/portOffset``.
+    /// See ``Frontend/portOffset``.
     package var portOffset: UInt16 = 0
 }
 
@@ -91,11 +93,11 @@ final class TranslationProgram: @unchecked Sendable {  // written in `init` only
     private let viewArena = Arena()
     private let servers: ServerTable
     private let poolUses: [String: PoolUse]
-    private let vips: RouterVIPs
+    private let vips: RouterFrontends
 
     /// The same rules, after VIP objects changed, or some pools of the router's own list got other members.
     init(
-        _ program: TranslationProgram, vips: RouterVIPs? = nil,
+        _ program: TranslationProgram, vips: RouterFrontends? = nil,
         members: [(pool: String, old: [PoolMember], new: [PoolMember])] = []
     ) {
         self.vips = vips ?? program.vips
@@ -111,8 +113,8 @@ final class TranslationProgram: @unchecked Sendable {  // written in `init` only
     }
 
     init(
-        _ router: Router, _ ports: [RouterPort], vips: RouterVIPs, chains: (destination: Int32, source: Int32),
-        group: (String) -> Int32, pool: (String) -> (index: Int32, members: [PoolMember])
+        _ router: Router, _ ports: [RouterPort], vips: RouterFrontends, chains: (destination: Int32, source: Int32),
+        group: (String) -> Int32, members: (String) -> [PoolMember]
     ) {
         self.vips = vips
         let translation = router.translation
@@ -122,19 +124,8 @@ final class TranslationProgram: @unchecked Sendable {  // written in `init` only
         var returns: Set<Prefix> = []
         var ruleServers = RuleServers()
         var poolUses: [String: PoolUse] = [:]
-        // Virtual addresses take precedence over rules.
-        for (place, virtual) in translation.virtual.enumerated() {
-            let index = pool(virtual.pool).index
-            poolUses[virtual.pool, default: PoolUse()].add(virtual)
-            destinationLines.append(
-                ChainSource.Line(
-                    place: translation.rules.count + place, condition: virtual.condition, action: .translate,
-                    target: Int32(targets.count)))
-            targets.append(
-                TargetRecord(
-                    kind: .pool, hasPorts: true, rule: Int32(translation.rules.count + place), first: virtual.address,
-                    count: 1, ports: PortRange(0, 0), base: -1, pool: index, portOffset: virtual.portOffset))
-        }
+        for virtual in translation.virtual { poolUses[virtual.pool, default: PoolUse()].add(virtual) }
+        for frontend in translation.published where !frontend.isMasqueraded { ruleServers.add(frontend) }
         for (place, rule) in translation.rules.enumerated() {
             var line = ChainSource.Line(
                 place: place, condition: rule.condition, action: .translate, target: Int32(targets.count))
@@ -146,7 +137,7 @@ final class TranslationProgram: @unchecked Sendable {  // written in `init` only
             case .destination(let target):
                 destinationLines.append(line)
                 targets.append(TargetRecord(target, place, rule.condition))
-                if rule.origin != .masqueradedPort { ruleServers.add(target, matching: rule.condition) }
+                ruleServers.add(target, matching: rule.condition)
             case .source(let target):
                 sourceLines.append(line)
                 targets.append(TargetRecord(target, .source, place))
@@ -182,7 +173,7 @@ final class TranslationProgram: @unchecked Sendable {  // written in `init` only
             returns, Set(translation.answered.map { Prefix($0, length: $0.family.width) }),
         ].map { AddressGroupProgram(.router(router.path), $0) }
         var entries = ruleServers.entries
-        for (name, use) in poolUses { entries += use.entries(of: pool(name).members) }
+        for (name, use) in poolUses { entries += use.entries(of: members(name)) }
         servers = ServerTable(
             .router(router.path), sorted: entries.sorted(), floating: floating.map { Prefix($0.target) })
         self.poolUses = poolUses
@@ -225,13 +216,6 @@ extension [FloatingRecord] {
 }
 
 extension TargetRecord {
-    /// The target of a VIP object.
-    package init(pool: Int32, at address: IPAddress, portOffset: UInt16) {
-        self.init(
-            kind: .pool, hasPorts: true, rule: -1, first: address, count: 1, ports: PortRange(0, 0), base: -1,
-            pool: pool, portOffset: portOffset)
-    }
-
     fileprivate init(_ target: TranslationTarget, _ kind: Kind, _ place: Int) {
         self.init(
             kind: kind, hasPorts: true, rule: Int32(place), first: target.first, count: target.count,

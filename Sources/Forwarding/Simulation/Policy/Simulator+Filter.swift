@@ -91,7 +91,9 @@ extension Simulator {
             }
             verdict.rules.append(RuleReference(chain: index, rule: entry.rule))
             if entry.namesSources { published?.hasMatchedSource = true }
-            if isTracing, verdict.rules.count <= Chain.rulesPerChain { noteRule(index, entry) }
+            if isTracing, verdict.rules.count <= Chain.rulesPerChain {
+                noteRule(RuleReference(chain: index, rule: entry.rule))
+            }
             switch entry.action {
             case .accept: return .accept
             case .drop: return .drop
@@ -348,18 +350,13 @@ extension Simulator {
         return isMember != extra.isInverted
     }
 
-    private mutating func noteRule(_ chain: Int32, _ entry: ChainEntry) {
-        guard let path = fabric.tables.policy.path(chain) else { return }
-        switch fabric.tables.policy.kind(chain) {
-        case .translation:
-            guard let rule = fabric.topology.routers[path]?.translation.rule(Int(entry.rule)) else { return }
-            noteDevice("rule", path, "\(rule.list.rawValue) \(rule.id): \(rule.text)")
-        case .security(let rules):
-            let rule = rules[Int(entry.rule)]
-            noteDevice("group", path, "\(rule.id): \(rule.text)")
-        case .chain:
-            guard let rule = fabric.topology.chains[path]?.rules[Int(entry.rule)] else { return }
-            noteDevice("rule", path, "\(rule.id): \(rule)")
+    mutating func noteRule(_ reference: RuleReference) {
+        guard let name = fabric.name(of: reference) else { return }
+        let (path, text) = (name.listName.path, "\(name.rule): \(name.text)")
+        switch name.listName.kind {
+        case .securityGroup: noteDevice("group", path, text)
+        case .chain: noteDevice("rule", path, text)
+        case .nat, .vip: noteDevice("rule", path, "\(name.listName.kind.rawValue) \(text)")
         }
     }
 }

@@ -15,7 +15,7 @@ extension Simulator {
     mutating func edge(of match: TranslationMatch, _ view: UnsafePointer<TranslationView>) -> IPAddress? {
         depend(on: TrackingScope.tag)
         depend(onServer: match.original.destination, view)
-        guard let eligible = fabric.vip(of: match.original, view)?.hosts else {
+        guard let eligible = fabric.frontend(of: match.original, view)?.announcers else {
             translating.externalReply = nil
             return nil
         }
@@ -50,7 +50,7 @@ extension Simulator {
     mutating func isExternalReply(at port: PortIndex) -> Bool {
         guard portRecords[Int(port.value)].isOutside, let view = fabric.translation(at: port) else { return false }
         depend(on: view.pointee.router)
-        guard !view.pointee.vips.isEmpty, readAddress(isSource: true, in: view.pointee.vips, of: view.pointee.router)
+        guard view.pointee.hasVIPObjects, readAddress(isSource: true, in: view.pointee.frontends, view)
         else { return false }
         verdict.mask.include(.sourcePort)
         return hasPorts && fabric.isExternal(key.tuple.reversed, at: port)

@@ -50,7 +50,7 @@ extension Simulator {
             || view.pointee.serverPorts.contains(key.ipDestination, key.destinationPort, key.ipProtocol)
         client.needsSourceNAT =
             isSourceRoutedInside(root, routerRecords[Int(portRecords[Int(index)].device)].tag) || !isListed
-        if client.needsSourceNAT || !isLocalWorkload(behind: index) {
+        if client.needsSourceNAT || !isLocalWorkload(view) {
             let routes = fabric.routing.indices(of: fabric.routing.lookup(asked, root: root))
             if let route = routes.first { client.transit = fabric.routing.routes[route].gateway }
         }
@@ -84,14 +84,11 @@ extension Simulator {
     }
 
     /// Whether the request is for a single workload on this host. Only then did version 0.4.0 keep the client's address.
-    private mutating func isLocalWorkload(behind index: Int32) -> Bool {
-        let router = fabric.topology.routers[fabric.routerPaths[Int(portRecords[Int(index)].device)]]
-        let (asked, host) = (translating.tuple, fabric.localHost)
-        let publication = router?.publications.first {
-            $0.isOn(host) && $0.transport.number == asked?.ipProtocol && $0.ports.contains(asked?.destinationPort ?? 0)
-        }
-        guard let router, let publication else { return true }
-        guard let server = publication.machine(behind: router.path).flatMap(fabric.port) else { return false }
+    private mutating func isLocalWorkload(_ view: UnsafePointer<TranslationView>) -> Bool {
+        guard let frontend = translating.tuple.flatMap({ fabric.frontend(of: $0, view) }),
+            case .publication = frontend.source
+        else { return true }
+        guard let server = frontend.workload.flatMap(fabric.port) else { return false }
         if let choices { return choices.pick(among: 2) == 0 }
         depend(on: fabric.tag(server))
         return portRecords[Int(server.value)].attachment == .local

@@ -91,9 +91,9 @@ extension Simulator {
             return redirect(to: floating.target, port: nil, isFloating: true, "floating IP", place)
         }
         var target: TargetRecord?
-        switch view.pointee.vips.isEmpty ? .none : findVIP(view, place) {
+        switch view.pointee.frontends.isEmpty ? .none : findFrontend(view, place) {
         case .refused: return false
-        case .pool(let pool): target = pool
+        case .target(let found): target = found
         case .none:
             if case .translate(let index) = run(view.pointee.destinationChain, place, 0) {
                 target = view.pointee.targets[Int(index)]

@@ -3,9 +3,9 @@ import Fields
 import Wire
 
 /// An address with ports that lead to a pool or a workload. All settings that make one compile to this type.
-package struct Frontend: Sendable {
+package struct Frontend: Sendable, Hashable {
     /// The setting that it comes from.
-    package enum Source: Sendable {
+    package enum Source: Sendable, Hashable {
         case routerVIP(id: String)
         case publication(number: Int)
         case container(PortPath)
@@ -13,7 +13,7 @@ package struct Frontend: Sendable {
     }
 
     package var source: Source
-    /// Its router, or a container's bridge.
+    /// Its router. A container's frontend has its bridge, until it gets ``entries``.
     package var device: DevicePath
     /// `nil`: all addresses of its hosts. Unspecified: those in one family.
     package var address: IPAddress?
@@ -27,13 +27,41 @@ package struct Frontend: Sendable {
     package var workload: PortPath?
     /// The hosts that accept it from their networks. Empty: all; `nil`: none.
     package var hosts: Set<String>?
+    /// Whether those hosts send its clients to the router untranslated, so that any of them can continue a connection.
+    package var isAnnounced = false
+    /// Empty: all.
+    package var clients: [Prefix] = []
     /// The Kubernetes Service that it stands for.
     package var origin: String?
 
+    /// The addresses in the router that one host sends the clients of a published port to.
+    package var entries: [IPAddress] = []
+    /// The addresses of ``workload`` on that host, one for each family.
+    package var servers: [IPAddress] = []
+    /// Whether all its connections get SNAT as well, so that other traffic of the workload needs no state.
+    package var isMasqueraded = false
+
     package var vip: DevicePath? { if case .object(let path) = source { path } else { nil } }
     package var pools: [DevicePath] { [pool, externalPool == pool ? nil : externalPool].compactMap(\.self) }
+    package var portSet: RangeSet<Int> { RangeSet(ports.map { Int($0.first)..<Int($0.last) + 1 }) }
     package var targets: [PortRange] { ports.map { PortRange($0.first &+ portOffset, $0.last &+ portOffset) } }
     package var isAtAllAddresses: Bool { address?.isUnspecified ?? true }
+
+    package var isOfContainer: Bool { if case .container = source { true } else { false } }
+    /// The container's port, or else the router.
+    package var owner: String { if case .container(let port) = source { "\(port)" } else { "\(device)" } }
+
+    package func isPublished(on host: String) -> Bool { hosts.map { $0.isEmpty || $0.contains(host) } ?? false }
+
+    /// Names it among its router's rules. Entry addresses follow from it, so it must never change.
+    package var id: String {
+        switch source {
+        case .routerVIP(let id): id
+        case .publication(let number): "publish \(number)"
+        case .container(let port): "\(port.name) \(IPProtocol.name(of: ipProtocol)) port \(ports[0])"
+        case .object(let path): path.name
+        }
+    }
 
     package var name: String {
         switch source {
@@ -45,7 +73,7 @@ package struct Frontend: Sendable {
     }
 
     /// Whether the router itself serves the address. Otherwise the address is a host's.
-    private var isInRouter: Bool {
+    package var isInRouter: Bool {
         switch source {
         case .routerVIP, .object: !isAtAllAddresses
         case .publication, .container: false
@@ -84,10 +112,15 @@ package struct Frontend: Sendable {
 }
 
 extension Frontend {
-    fileprivate init(_ source: Source, _ device: DevicePath, _ published: PublishedPort, hosts: Set<String>) {
+    init(_ source: Source, _ device: DevicePath, _ published: PublishedPort, hosts: Set<String>) {
         self.init(
             source: source, device: device, address: published.address, ipProtocol: published.transport.number,
             ports: [published.ports], portOffset: published.target &- published.port, hosts: hosts)
+    }
+
+    package func has(_ published: PublishedPort) -> Bool {
+        (ipProtocol, address, ports, targets)
+            == (published.transport.number, published.address, [published.ports], [published.targets])
     }
 }
 
@@ -98,7 +131,7 @@ extension VIP {
                 source: .object(path), device: routerPath, address: $0, ipProtocol: transport.number,
                 ports: [PortRange(port, port)],
                 pool: poolPath, externalPool: externalPoolPath, hosts: isPublished ? hosts : nil,
-                origin: ownership.origin)
+                isAnnounced: isPublished && isAnnounced, clients: clients, origin: ownership.origin)
         }
     }
 
@@ -109,13 +142,14 @@ extension VIP {
 
 extension Router {
     /// Those of `vips` and `publish`, without VIP objects.
-    package var frontends: [Frontend] {
+    package var frontends: [Frontend] { vipFrontends + publishedFrontends }
+
+    package var vipFrontends: [Frontend] {
         translation.virtual.map {
             Frontend(
                 source: .routerVIP(id: $0.id), device: path, address: $0.address, ipProtocol: $0.ipProtocol,
-                ports: $0.ports.sorted(),
-                pool: DevicePath(tenant: path.tenant, name: $0.pool))
-        } + publishedFrontends
+                ports: $0.ports.sorted(), pool: DevicePath(tenant: path.tenant, name: $0.pool))
+        }
     }
 
     var publishedFrontends: [Frontend] {
@@ -128,6 +162,17 @@ extension Router {
     }
 }
 
+extension Port {
+    /// Those of a container's published ports.
+    var frontends: [Frontend] {
+        published.joinedToRanges.map {
+            var frontend = Frontend(.container(path), path.device, $0, hosts: host.map { [$0] } ?? [])
+            frontend.workload = path
+            return frontend
+        }
+    }
+}
+
 extension Topology {
     package func frontends(of router: Router) -> [Frontend] {
         router.frontends + vips.of(router.path).flatMap(\.frontends)
@@ -135,13 +180,7 @@ extension Topology {
 
     /// Reads all ports.
     package var containerFrontends: [Frontend] {
-        ports.values.filter { !$0.published.isEmpty }.sorted { $0.path < $1.path }.flatMap { port -> [Frontend] in
-            guard let host = port.host else { return [] }
-            return port.published.joinedToRanges.map {
-                var frontend = Frontend(.container(port.path), port.path.device, $0, hosts: [host])
-                frontend.workload = port.path
-                return frontend
-            }
-        }
+        ports.values.filter { !$0.published.isEmpty && $0.host != nil }.sorted { $0.path < $1.path }
+            .flatMap(\.frontends)
     }
 }

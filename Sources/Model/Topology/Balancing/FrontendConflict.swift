@@ -41,7 +41,7 @@ extension Topology {
             }
         }
         for router in routers.values where !router.translation.virtual.isEmpty && isMeant(router.path) {
-            let listed = Dictionary(grouping: router.frontends.filter { $0.hosts == nil }, by: \.address)
+            let listed = Dictionary(grouping: router.vipFrontends, by: \.address)
             for own in vips.of(router.path).flatMap(\.frontends) { compare(own, listed[own.address] ?? []) }
         }
         if vips.published.isEmpty { return found }

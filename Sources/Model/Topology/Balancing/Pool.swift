@@ -99,9 +99,6 @@ package struct VirtualAddress: Sendable, Hashable {
     /// The pool of the router's tenant that serves them.
     package var pool: String
 
-    /// Not stored: added to the client's port, with overflow, for members without a port of their own.
-    package var portOffset: UInt16 = 0
-
     /// Limit per router.
     package static let perRouter = 1024
     /// Maximum port ranges per VIP.
@@ -115,14 +112,5 @@ package struct VirtualAddress: Sendable, Hashable {
         self.ipProtocol = ipProtocol
         self.ports = ports
         self.pool = pool
-    }
-
-    /// Matches connections to this VIP.
-    package var condition: Condition {
-        var condition = Condition()
-        condition.destinations = Match([Prefix(address, length: address.family.width)])
-        condition.ipProtocol = Match(ipProtocol)
-        condition.destinationPorts = Match(ports)
-        return condition
     }
 }

@@ -47,8 +47,11 @@ extension PublishedPort: CustomStringConvertible {
     package var targets: PortRange { PortRange(target, target &+ count &- 1) }
     package var description: String { "\(transport) port \(ports)" }
 
+    /// Whether both conflict on one host.
     package func overlaps(_ other: PublishedPort) -> Bool {
-        transport == other.transport && port <= other.ports.last && other.port <= ports.last && isAt(other.address)
+        let device = DevicePath(tenant: "", name: "")
+        return Frontend(.publication(number: 1), device, self, hosts: [])
+            .conflicts(with: Frontend(.publication(number: 2), device, other, hosts: []))
     }
 
     /// Whether it shares an address with another ``address``.

@@ -73,8 +73,12 @@ extension Translation {
     /// The rule at a counter index. Virtual addresses follow the other rules.
     package func rule(_ place: Int) -> (list: RuleListName.Kind, id: String, text: String)? {
         if rules.indices.contains(place) { return (.nat, rules[place].id, rules[place].description) }
-        guard virtual.indices.contains(place - rules.count) else { return nil }
-        return (.vip, virtual[place - rules.count].id, virtual[place - rules.count].description)
+        if let vip = virtual.dropFirst(place - rules.count).first { return (.vip, vip.id, vip.description) }
+        guard let frontend = published.dropFirst(place - rules.count - virtual.count).first else { return nil }
+        let service = "\(IPProtocol.name(of: frontend.ipProtocol)) \(frontend.ports[0])"
+        if let pool = frontend.pool { return (.vip, frontend.id, "\(service) pool \(pool.name)") }
+        let servers = frontend.servers.map(\.description).joined(separator: " ")
+        return (.nat, frontend.id, "\(service) dnat \(servers) port \(frontend.targets[0])")
     }
 
 }

@@ -14,6 +14,8 @@ package struct Translation: Sendable, Hashable {
     package var floating: [FloatingAddress] = []
 
     package var virtual: [VirtualAddress] = []
+    /// Not stored: the published ports, as this host serves them.
+    package var published: [Frontend] = []
     /// Not stored: the entry addresses that this host sends published ``VIP``s to.
     package var vipEntries: [IPAddress] = []
 
@@ -42,7 +44,7 @@ package struct Translation: Sendable, Hashable {
     }
 
     /// Whether nothing is translated.
-    package var isEmpty: Bool { rules.isEmpty && floating.isEmpty && virtual.isEmpty }
+    package var isEmpty: Bool { rules.isEmpty && floating.isEmpty && virtual.isEmpty && published.isEmpty }
 }
 
 /// A floating IP: stateless one-to-one NAT for all protocols, in both directions.
@@ -74,14 +76,6 @@ package struct TranslationRule: Sendable, Hashable {
         case accept
     }
 
-    /// Where a rule comes from. Only configured rules are stored.
-    package enum Origin: Sendable {
-        case configured, publishedPort
-        /// A published port whose connections all get SNAT as well, so that other traffic of the target needs no state.
-        case masqueradedPort
-    }
-
-    package var origin = Origin.configured
     /// Names the rule in its router.
     package var id: String
     /// May use only fields that are constant within a connection.

@@ -4,16 +4,16 @@ import FlowTables
 import Topology
 import Wire
 
-/// VIP objects. Flows depend on the addresses that they looked up, not on the router, so a changed VIP or pool revalidates few.
+/// Frontends. Flows depend on the addresses that they looked up, so a changed VIP object or pool revalidates few.
 extension Simulator {
-    enum VIPMatch {
+    enum FrontendMatch {
         case none
         case refused
-        case pool(TargetRecord)
+        case target(TargetRecord)
     }
 
     @inline(never)
-    mutating func findVIP(_ view: UnsafePointer<TranslationView>, _ place: FilterContext) -> VIPMatch {
+    mutating func findFrontend(_ view: UnsafePointer<TranslationView>, _ place: FilterContext) -> FrontendMatch {
         guard hasPorts else { return .none }
         var address = key.ipDestination
         // A router with entry addresses has matched such a destination in full.
@@ -22,28 +22,35 @@ extension Simulator {
             address = Prefix.all(address.family).address
             verdict.mask.include(.destinationPort)
             depend(on: .entryPort(key.destinationPort, router: place.device))
-        } else if !readAddress(isSource: false, in: view.pointee.vips, of: place.device) {
+        } else if !readAddress(isSource: false, in: view.pointee.frontends, view) {
             return .none
         }
-        let (index, range) = view.pointee.vips.find(address, key.destinationPort, key.ipProtocol)
+        let (index, range) = view.pointee.frontends.find(address, key.destinationPort, key.ipProtocol)
         guard readPort(key.destinationPort, isSource: false, in: range), let index else { return .none }
-        let vip = fabric.tables.policy.vips.records[Int(index)]
-        translating.isExternal = !isEntry && vip.hosts != nil && portRecords[Int(place.inPort)].isOutside
+        let frontend = fabric.tables.policy.frontends.records[Int(index)]
+        var target = frontend.target
+        guard case .object(let path) = frontend.source else {
+            let reference = RuleReference(chain: view.pointee.destinationChain, rule: target.rule)
+            verdict.rules.append(reference)
+            if isTracing { noteRule(reference) }
+            return .target(target)
+        }
+        translating.isExternal = frontend.announcers != nil && portRecords[Int(place.inPort)].isOutside
         let isPublished = isEntry || translating.isExternal
         if isTracing {
-            noteDevice(
-                "vip", vip.path,
-                "\(IPProtocol.name(of: key.ipProtocol)) port \(vip.port)" + (isPublished ? ", published" : ""))
+            let service = "\(IPProtocol.name(of: key.ipProtocol)) port \(key.destinationPort &+ target.portOffset)"
+            noteDevice("vip", path, service + (isPublished ? ", published" : ""))
         }
-        guard vip.clients.isEmpty || vip.clients.contains(where: { readSource(in: $0) }) else {
-            if isTracing { noteDevice("vip", vip.path, "\(key.ipSource) isn't an allowed client") }
+        guard frontend.clients.isEmpty || frontend.clients.contains(where: { readSource(in: $0) }) else {
+            if isTracing { noteDevice("vip", path, "\(key.ipSource) isn't an allowed client") }
             drop(.clientNotAllowed, at: place.inPort)
             return .refused
         }
-        let isExternal = isPublished && vip.externalPool != vip.pool && !readSource(in: Transit.network(address.family))
-        let pool = isExternal ? vip.externalPool : vip.pool
-        if let tag = fabric.tables.policy.pool(pool, address.family)?.tag { depend(on: tag) }
-        return .pool(TargetRecord(pool: pool, at: key.ipDestination, portOffset: vip.port &- key.destinationPort))
+        if isPublished, frontend.externalPool != target.pool, !readSource(in: Transit.network(address.family)) {
+            target.pool = frontend.externalPool
+        }
+        if let tag = fabric.tables.policy.pool(target.pool, address.family)?.tag { depend(on: tag) }
+        return .target(target)
     }
 
     /// Whether the router redirects connections to the packet's source or destination. The flow matches the bits that decide it.
@@ -52,24 +59,26 @@ extension Simulator {
         let address = isSource ? key.ipSource : key.ipDestination
         let (isMember, bits) = view.pointee.redirected.holds(address)
         includeAddress(isSource: isSource, prefix: isMember ? 128 : rounded(bits, address.family.width))
-        return !view.pointee.vips.isEmpty
-            && readAddress(isSource: isSource, in: view.pointee.serverPorts.ofVIPs, of: view.pointee.router) || isMember
+        return view.pointee.hasVIPObjects && readAddress(isSource: isSource, in: view.pointee.serverPorts.ofVIPs, view)
+            || isMember
     }
 
     /// Call this before reading the ports of a server that ``readServer(isSource:_:)`` hasn't seen.
     mutating func depend(onServer address: IPAddress, _ view: UnsafePointer<TranslationView>) {
-        if !view.pointee.vips.isEmpty {
+        if view.pointee.hasVIPObjects {
             depend(on: .endpoints(near: address, bits: address.family.width, router: view.pointee.router))
         }
     }
 
     @inline(never)
-    mutating func readAddress(isSource: Bool, in endpoints: EndpointView, of router: Tag) -> Bool {
+    mutating func readAddress(isSource: Bool, in endpoints: EndpointView, _ view: UnsafePointer<TranslationView>)
+        -> Bool
+    {
         let address = isSource ? key.ipSource : key.ipDestination
         let found = endpoints.holds(address)
         let bits = rounded(found.bits, address.family.width)
         includeAddress(isSource: isSource, prefix: bits)
-        depend(on: .endpoints(near: address, bits: bits, router: router))
+        if view.pointee.hasVIPObjects { depend(on: .endpoints(near: address, bits: bits, router: view.pointee.router)) }
         return found.isMember
     }
 

@@ -1,0 +1,92 @@
+// SPDX-License-Identifier: Apache-2.0
+import Wire
+
+/// Published ports as one host forwards them: to entry addresses in the router. See ``Transit/entries(hosts:others:)``.
+extension Topology {
+    /// The items of a router's `publish` and the containers' published ports on a host, with their ``Frontend/entries``.
+    ///
+    /// - Parameter containers: the ports of that host with published ports.
+    package func publishedFrontends(of router: Router, on host: String, containers: [Port]) -> [Frontend] {
+        entryPlan(of: router, on: host, containers).frontends
+    }
+
+    /// - Returns: also the hosts of all entry addresses that this host may have to route replies to.
+    private func entryPlan(of router: Router, on host: String, _ containers: [Port]) -> (
+        frontends: [Frontend], hosts: [IPAddress: String]
+    ) {
+        let listed = router.publishedFrontends
+        var own = listed.filter { $0.isPublished(on: host) }
+        own += containers.filter { outsideRouter(of: $0.path.device)?.path == router.path }.flatMap(\.frontends)
+        let hasVIPs = vips.publishedCount(of: router.path) > 0
+        if own.isEmpty, listed.isEmpty, !hasVIPs { return ([], [:]) }
+        let publishing = hosts.keys.filter { $0 == host || mayPublish(router, on: $0) }.sorted()
+        var names = publishing.map { (name: $0, host: $0) }
+        if hasVIPs { names += publishing.map { (Transit.vipEntryName(of: $0), $0) } }
+        if listed.count(where: { $0.address != nil }) > 1 {
+            names += publishing.flatMap { host in
+                listed.filter { $0.isPublished(on: host) }.entryNames(on: host).map { ($0, host) }
+            }
+        }
+        let ownNames = own.entryNames(on: host)
+        names += ownNames.map { ($0, host) }
+        let entries = Transit.entries(hosts: hosts.keys, others: names.filter { $0.name != $0.host }.map(\.name))
+        for (place, name) in ownNames.enumerated() {
+            let family = own[place].address?.family
+            own[place].device = router.path
+            own[place].entries = entries[name, default: []].filter { family ?? $0.family == $0.family }
+        }
+        return (own, Dictionary(names.flatMap { name, host in entries[name, default: []].map { ($0, host) } }) { $1 })
+    }
+
+    /// Adds the frontends and routes for entry addresses to the result of ``withOutside(on:)``.
+    ///
+    /// - Parameter bypassesContainers: whether the host sends most clients straight to its containers, which needs no state.
+    package func withEntryAddresses(on host: String, bypassesContainers: Bool = true, leases: LeaseLookup) -> Topology {
+        let all = outsideRouters
+        guard !all.isEmpty, forwards(host) else { return self }
+        let containers = ports.bound(to: host).values.joined().compactMap { ports[$0] }.filter { !$0.published.isEmpty }
+            .sorted { $0.path < $1.path }
+        let transit = Transit.hosts(hosts.keys)
+        var topology = self
+        for var router in all {
+            let (own, entryHosts) = entryPlan(of: router, on: host, containers)
+            if entryHosts.isEmpty { continue }
+            for (entry, name) in entryHosts.sorted(by: { $0.key < $1.key }) {
+                guard let gateway = transit[name]?.first(where: { $0.family == entry.family }) else { continue }
+                let hop = NextHop.gateway(gateway, port: PortPath(outsideOf: router.path, on: name))
+                router.routes.append(Route(destination: Prefix(entry), weight: 0, nextHop: hop))
+            }
+            // Every host must recognize the replies of all servers, also where it has no entry for them.
+            let served = Set(router.translation.virtual.map(\.id))
+            for var frontend in own + router.publishedFrontends.filter({ !$0.isPublished(on: host) }) {
+                frontend.servers = frontend.workload.flatMap { ports[$0] }?.serverAddresses(leases) ?? []
+                frontend.isMasqueraded = frontend.isOfContainer && bypassesContainers
+                frontend.entries.removeAll { [frontend] entry in
+                    !served.contains("\(frontend.id) \(entry.family)")
+                        && !frontend.servers.contains { $0.family == entry.family }
+                }
+                router.translation.published.append(frontend)
+            }
+            if vips.publishedCount(of: router.path) > 0 {
+                router.translation.vipEntries = Transit.vipEntries(of: host, among: hosts.keys)
+            }
+            topology.routers[router.path] = router
+        }
+        return topology
+    }
+}
+
+extension [Frontend] {
+    /// Frontends share their host's entry address, unless they have the same ports at different addresses of the host.
+    fileprivate func entryNames(on host: String) -> [String] {
+        var taken: [UInt8: RangeSet<Int>] = [:]
+        var names: Set<String> = []
+        return map { frontend in
+            let ports = frontend.portSet
+            defer { taken[frontend.ipProtocol, default: RangeSet()].formUnion(ports) }
+            if taken[frontend.ipProtocol]?.isDisjoint(ports) != false { return host }
+            let name = "\(host) \(frontend.owner) \(frontend.address?.description ?? frontend.id)"
+            return names.insert("\(name) \(frontend.ipProtocol)").inserted ? name : "\(name) \(frontend.id)"
+        }
+    }
+}
