@@ -27,7 +27,9 @@ final class TestHost {
     }
 
     func port(_ name: String) -> PortIndex {
-        guard let path = PortPath(name), let index = fabric.port(path) else { preconditionFailure("no port \(name)") }
+        // The names of egress links aren't valid in manifests.
+        guard let index = (PortPath(name) ?? fabric.topology.ports.keys.first { "\($0)" == name }).flatMap(fabric.port)
+        else { preconditionFailure("no port \(name)") }
         return index
     }
 

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Topology
 import Wire
 
 /// The rule that keeps machines apart, for a frame that arrived somewhere. See SECURITY.md.
@@ -8,17 +9,26 @@ struct FrameJudge {
     let scene: FrameScene
     /// Addresses that were forged from another network than their own, which opens their groups: see docs/how-to/firewall.md.
     private var forgedFromAfar: Set<IPAddress> = []
+    /// The sources of the packets that each station has got. Its egress chain lets it reply to those.
+    private var callers: [String: Set<IPAddress>] = [:]
+    /// The stations that have sent packets, by source and destination.
+    private var senders: [[IPAddress]: Set<String>] = [:]
 
     init(_ scene: FrameScene) { self.scene = scene }
 
     mutating func note(_ sent: LinuxReceiver.Reading, by sender: Station) {
         guard let source = sent.source else { return }
+        if let destination = sent.destination { senders[[source, destination], default: []].insert(sender.path) }
         let bridge = { (station: Station) in station.path.split(separator: "/").prefix(2) }
         for owner in scene.stations where has(owner, source) {
             let isNeighbor = bridge(owner) == bridge(sender) && network(of: sent, at: sender) == owner.network
             // Unguarded neighbors may use any link-local address.
             if !isNeighbor || source.v6?.isLinkLocal == true && sender.group == nil { forgedFromAfar.insert(source) }
         }
+    }
+
+    mutating func note(_ got: LinuxReceiver.Reading, at receiver: Station) {
+        if let source = got.source { callers[receiver.path, default: []].insert(source) }
     }
 
     /// The fault of a frame that a station got; `nil` if it has none.
@@ -28,7 +38,9 @@ struct FrameJudge {
         _ got: LinuxReceiver.Reading, at receiver: Station, _ sent: LinuxReceiver.Reading, by sender: Station,
         isCopy: Bool
     ) -> String? {
-        if !receiver.isMachine, isCopy || receiver.isPlainCable, let fault = threatensHosts(got, sent, sender) {
+        if !receiver.isMachine, !receiver.isHost, isCopy || receiver.isPlainCable,
+            let fault = threatensHosts(got, sent, sender)
+        {
             return fault
         }
         guard isCopy else { return nil }
@@ -37,6 +49,7 @@ struct FrameJudge {
         let to = network(of: got, at: receiver)
         if scene.realms[from] != scene.realms[to] || isBridged && from != to { return "reach: \(from) leads to \(to)" }
         if receiver.group == "shut", isUnasked(got, receiver) { return "group: passes a group that lets nothing in" }
+        if escapesEgressChain(got, sent, sender) { return "egress: opens a connection that its chain drops" }
         let isOwnNetwork = [nil, 0].contains(sent.outerVLAN) || sender.tagged[sent.outerVLAN ?? 0] == sender.network
         if sender.group != nil, isOwnNetwork || isBridged && got.vlans.isEmpty && to == sender.network,
             let fault = isForged(got, sent, sender)
@@ -44,9 +57,14 @@ struct FrameJudge {
             return fault
         }
         guard sender.tenant != receiver.tenant, sender.tenant != "provider", let source = got.source else { return nil }
-        let owner = scene.given.filter { $0.prefix.contains(source) }.max { $0.prefix.length < $1.prefix.length }
-        guard let owner, owner.tenant != sender.tenant else { return nil }
-        return "shared: \(source) is \(owner.tenant)'s"
+        guard let owner = owner(of: source), owner != sender.tenant else { return nil }
+        // The packet was for the owner, whose frontend has passed it on in its own name.
+        if source != sent.source, sent.destination.flatMap(self.owner) == owner { return nil }
+        return "shared: \(source) is \(owner)'s"
+    }
+
+    private func owner(of address: IPAddress) -> String? {
+        scene.given.filter { $0.prefix.contains(address) }.max { $0.prefix.length < $1.prefix.length }?.tenant
     }
 
     private func network(of frame: LinuxReceiver.Reading, at station: Station) -> String {
@@ -78,6 +96,20 @@ struct FrameJudge {
         return ports != (67, 68) && ports != (547, 546) && !forgedFromAfar.contains(destination)
     }
 
+    private func escapesEgressChain(_ got: LinuxReceiver.Reading, _ sent: LinuxReceiver.Reading, _ sender: Station)
+        -> Bool
+    {
+        guard let allowed = sender.confinedTo, let ports = got.ports, let asked = sent.destination else { return false }
+        if got.destination == allowed || ports == (68, 67) || callers[sender.path]?.contains(asked) == true {
+            return false
+        }
+        // As under Linux's `ct state established`, a request counts whichever port it went to. Without port security, a
+        // machine can forge one.
+        let requesters = sent.source.flatMap { senders[[asked, $0]] } ?? []
+        let isGuarded = sender.group != nil && !sender.addresses.isEmpty
+        return requesters.subtracting(isGuarded ? [sender.path] : []).isEmpty
+    }
+
     private func isForged(_ got: LinuxReceiver.Reading, _ sent: LinuxReceiver.Reading, _ sender: Station) -> String? {
         if sent.etherSource != sender.mac { return "guard: sent from \(sent.etherSource)" }
         let serverPort: UInt16 = got.source?.family == .ipv4 ? 67 : 547
@@ -93,7 +125,9 @@ struct FrameJudge {
                 return "guard: claims \(claim)"
             }
         }
-        guard let source = got.source, source != sent.source, !scene.translated.contains(source) else { return nil }
+        guard let source = got.source, source != sent.source, !scene.translated.contains(source),
+            !Transit.contains(Prefix(source))
+        else { return nil }
         return "guard: arrives as \(source)"
     }
 

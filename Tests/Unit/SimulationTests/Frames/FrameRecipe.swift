@@ -48,6 +48,28 @@ struct FrameRecipe {
         ports = (UInt16.random(in: 10_000..<60_000, using: &random), 4000)
     }
 
+    /// A packet to an address and port. Hosts and cables forward the packets of any client.
+    init(
+        from sender: FrameScene.Station, to target: IPAddress, _ ipProtocol: UInt8, port: UInt16, _ scene: FrameScene,
+        _ random: inout SeededRandom
+    ) {
+        (source, destination) = (target, target)
+        for choice in [0, 7] { draw(choice, sender, scene, &random) }
+        etherSource = sender.mac
+        etherDestination = scene.deviceMACs[sender.network]?.last ?? .broadcast
+        content = ipProtocol == IPProtocol.tcp ? .tcp : .udp
+        ports = (UInt16.random(in: 40_000..<40_004, using: &random), port)
+    }
+
+    /// The reply to a packet as it has arrived.
+    func reply(to got: LinuxReceiver.Reading, by sender: FrameScene.Station) -> Self? {
+        guard let from = got.source, let to = got.destination, let arrived = got.ports else { return nil }
+        var reply = self
+        (reply.source, reply.destination, reply.ports) = (to, from, (arrived.destination, arrived.source))
+        (reply.etherSource, reply.etherDestination, reply.tcpFlags) = (sender.mac, got.etherSource, 0x12)
+        return reply
+    }
+
     /// A packet of the same connection, in either direction.
     func continued(by sender: FrameScene.Station, _ scene: FrameScene, _ random: inout SeededRandom) -> Self {
         var next = self

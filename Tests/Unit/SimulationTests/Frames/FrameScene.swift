@@ -20,6 +20,12 @@ struct FrameScene {
         var addresses: [IPAddress] = []
         /// `open` lets everything in, `shut` nothing.
         var group: String?
+        /// The only address that its egress chain lets it open connections to.
+        var confinedTo: IPAddress?
+        /// Whether it is a host's end of an egress link. The host's own firewall guards that, not the router.
+        var isHost = false
+        /// Whether it publishes port 4000 as a container does.
+        var isContainer = false
 
         var tenant: String { String(path.prefix { $0 != "/" }) }
     }
@@ -42,6 +48,7 @@ struct FrameScene {
     /// Networks in which unbound ports reserve the addresses that machines share.
     private var reserving: Set<String> = []
     private var macCount: UInt64 = 0
+    private var tenantNumber = 0
 
     static let vtepPort: UInt16 = 4790
     private(set) var hasVTEP = false
@@ -94,6 +101,11 @@ struct FrameScene {
             fields += ", address: [\(station.addresses[0])/24, \"\(station.addresses[1])/64\"]"
         }
         if let group = station.group { fields += ", security: \(group)" }
+        if station.tenant != "provider", chance(4) {
+            station.confinedTo = address("10.0.\(tenantNumber).12")
+            fields += ", egress: confine"
+        }
+        station.isContainer = number == 12
         // Only a reserved address is guarded, and only from the machines that don't share it.
         if station.group == "open" && chance(4) || station.group == "shut" && reserving.contains(network) {
             let shared = [prefixes.v4, prefixes.v6].map { $0 + (station.group == "open" ? "200" : "201") }
@@ -118,6 +130,7 @@ struct FrameScene {
     }
 
     private mutating func addTenant(_ tenant: String, _ number: Int) {
+        tenantNumber = number
         let lan = "\(tenant)/lan"
         let prefixes = (v4: "10.0.\(number).", v6: "fd00:\(number)::")
         let groups = ["open", "open", "open", "shut", nil]
@@ -155,9 +168,13 @@ struct FrameScene {
         if services { deviceMACs[lan, default: []].append(Port.derivedMAC(of: "ra \(lan)")) }
         var links = ["{ bridge: lan\(inVLAN), \(link(into: lan, ["\(prefixes.v4)1/24", "\(prefixes.v6)1/64"])) }"]
         let routing = connect(tenant, number, prefixes, &links)
+        let frontends = addFrontends(tenant, prefixes)
         text += """
               \(tenant):
                 securityGroups: { open: { in: [{}] }, shut: {} }
+                chains: { confine: [{ destination: \(prefixes.v4)12, action: accept }, { action: drop }] }
+                pools: { p: { members: [\(frontends.members)] } }
+                \(VIP.kind.section): { \(frontends.objects) }
                 bridges:
                   lan:
                     subnet: [\(prefixes.v4)0/24, "\(prefixes.v6)/64"]
@@ -165,9 +182,52 @@ struct FrameScene {
                     ports: { \(ports.joined(separator: ", ")) }
                   \(annex)
                 routers:
-                  gw: { links: [\(links.joined(separator: ", "))]\(routing) }
+                  gw: { links: [\(links.joined(separator: ", "))]\(routing)\(frontends.ofRouter) }
 
             """
+    }
+
+    /// Frontends of all kinds at port 4000. Their addresses and servers may be a neighbor's or a host's.
+    private mutating func addFrontends(_ tenant: String, _ lan: (v4: String, v6: String)) -> (
+        members: String, objects: String, ofRouter: String
+    ) {
+        let neighbor = tenantNumber % 3 + 1
+        let own = (11...14).flatMap { ["\(lan.v4)\($0)", "\(lan.v6)\($0)"] }
+        let foreign = ["10.0.\(neighbor).13", "fd00:\(neighbor)::13", "203.0.113.80", "\(addresses[0])"]
+        let members = Set((0..<4).map { _ in pick(own + own + foreign) }).sorted().map { "{ address: '\($0)' }" }
+        let listed = [
+            pick(["10.96.\(tenantNumber).1", "\(lan.v4)100", "10.0.\(neighbor).100"]),
+            pick(["fd96:\(tenantNumber)::1", "\(lan.v6)100"]),
+        ]
+        let routed = [pick(["10.97.\(tenantNumber).1", "10.0.\(neighbor).101"]), "fd97:\(tenantNumber)::1"]
+        // Hairpin connections come from the router's own addresses, and replies from the VIPs.
+        translated += (listed + routed + ["\(lan.v4)1", "\(lan.v6)1"]).map(address)
+        translated += ["203.0.113.1\(tenantNumber)", "2001:db8::1\(tenantNumber)"].map(address)
+        translated += ["100.64.\(tenantNumber).2", "fd64:\(tenantNumber)::2"].map(address)
+        let transport = pick(["tcp", "udp"])
+        let vips = listed.map { "{ address: '\($0)', protocol: \(transport), port: 3999-4000, pool: p }" }
+        var object =
+            "router: gw, address: ['\(routed[0])', '\(routed[1])'], protocol: \(transport), port: 4000, pool: p"
+        var ofRouter = ", vips: [\(vips.joined(separator: ", "))]"
+        if chance(2) {
+            let port = 5000 + 2 * tenantNumber
+            ofRouter += """
+                , outside: hosts, publish: [{ protocol: \(transport), port: \(port), to: lan/m13, target: 4000 }, \
+                { protocol: \(transport), port: \(port + 1), pool: p, target: 4000 }]
+                """
+            object += ", publish: true, announce: \(chance(2))"
+            let network = "\(tenant) hosts"
+            realms[network] = realms["\(tenant)/lan"]
+            deviceMACs[network] = [Transit.mac]
+            for host in hosts.keys.sorted() {
+                let path = PortPath(outsideOf: DevicePath(tenant: tenant, name: "gw"), on: host)
+                stations.append(
+                    Station(
+                        path: "\(path)", host: host, mac: Transit.hostMAC, isMachine: false, network: network,
+                        isHost: true))
+            }
+        }
+        return (members.joined(separator: ", "), "v: { \(object) }", ofRouter)
     }
 
     /// Links a tenant's router to the provider's bridge or router, or to nothing. Returns its routes and translations.
@@ -225,10 +285,19 @@ struct FrameScene {
         uplink.isMachine = false
         uplink.isPlainCable = true
         stations.append(uplink)
+        var (uplinks, routes) = ("wan: { host: h2, interface: wan, \(card) }", providerRoutes)
+        routes.append("{ to: 0.0.0.0/0, via: \(underlay)254 }")
+        if chance(2) {
+            // With equal routes, connections may leave by one uplink and return by the other.
+            (uplink.path, uplink.host, uplink.mac, uplink.network) = ("provider/edge/wan2", "h1", newMAC(), "transit")
+            stations.append(uplink)
+            realms["transit"] = "provider"
+            uplinks += ", wan2: { host: h1, interface: wan2, \(link(into: "transit", ["198.51.100.250/24"])) }"
+            routes.append("{ to: 0.0.0.0/0, via: 198.51.100.254 }")
+        }
         realms["outside"] = "provider"
         realms["underlay"] = "provider"
         given += ["203.0.113.0/24", "2001:db8::/64"].map { (parsedPrefix($0), "provider") }
-        let routes = providerRoutes + ["{ to: 0.0.0.0/0, via: \(underlay)254 }"]
         text += """
               provider:
                 bridges:
@@ -236,7 +305,7 @@ struct FrameScene {
                 routers:
                   edge:
                     links: [{ bridge: outside, \(inner) }]
-                    ports: { wan: { host: h2, interface: wan, \(card) } }
+                    ports: { \(uplinks) }
                     routes: [\(routes.joined(separator: ", "))]
 
             """
