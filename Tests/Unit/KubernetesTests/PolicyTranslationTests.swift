@@ -68,7 +68,7 @@ import Wire
         var random = SeededRandom(seed: SeededRandom.seed)
         var cluster = try TranslatedCluster()
         var seen: Set<Bool> = []
-        for round in 0..<scaled(120) {
+        for round in 0..<1000 where round < scaled(120) || seen.count < 2 {
             let (before, note): ([String: Bool], Comment) = (
                 verdicts(cluster.topology), "SELVAGE_SEED=\(SeededRandom.seed), round \(round)"
             )
