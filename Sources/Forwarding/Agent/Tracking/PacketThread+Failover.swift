@@ -67,15 +67,20 @@ extension PacketThread {
                 return record.value.label.isReservation && now < record.used + AgentLimits.youngSessionNanoseconds
             }
         }
-        if match.label.isReservation, key.tcpFlags & TCPFlags.syn != 0 { return true }
         // Some routers look up replies that they have never translated.
+        let record = state.liveRecord(of: key.tuple, sentBy: epoch.fabric.trackingID(of: port))
+        let hasNAT = record?.rows.contains { if case .translation = $0 { true } else { false } }
+        let isSYNACK = key.tcpFlags & TCPFlags.syn != 0
+        if match.label.isReservation, hasNAT == false, record?.value.label.isReservation == true,
+            !isSYNACK || record?.value.phase.isHalfOpen == true
+        {
+            return false
+        }
+        if match.label.isReservation, isSYNACK { return true }
         if simulator.verdict.translations.contains(where: { !$0.isNew }) { return false }
         if match.label.isReservation { return true }
         guard epoch.tracking.hasRecords, match.label.peer != 0 else { return false }
-        guard let record = state.liveRecord(of: key.tuple, sentBy: epoch.fabric.trackingID(of: port)) else {
-            return simulator.verdict.connections.allSatisfy(\.isNew)
-        }
-        return record.rows.contains { if case .translation = $0 { true } else { false } }
+        return hasNAT ?? simulator.verdict.connections.allSatisfy(\.isNew)
     }
 
     /// The ports by which a packet's sender may have come in before.
