@@ -13,14 +13,6 @@ from shop import UDP
 pytestmark = [mark.cluster, mark.long, mark.needs("bird")]
 
 
-class RequestsLost(AssertionError):
-    pass
-
-
-def defect(reason):
-    return mark.xfail(reason=reason, raises=RequestsLost, strict=True)
-
-
 class Requests:
     """Ten requests a second on each path. Each is a new UDP session, so no retransmission hides a loss."""
 
@@ -55,8 +47,7 @@ class Requests:
 
         lost = {name: [number for number, clients in enumerate(self.rounds) if not has_reply(clients[name])] for name in self.paths}
         assert self.rounds
-        if any(lost.values()):
-            raise RequestsLost(f"of {len(self.rounds)} requests on each path, these got no reply: {lost}")
+        assert not any(lost.values()), f"of {len(self.rounds)} requests on each path, these got no reply: {lost}"
 
 
 @pytest.fixture
@@ -68,10 +59,8 @@ def site(lan):
 
 @mark.parametrize(("paths", "change"), [
     param(["uplink", "uplink SNAT"], None, id="same-macs"),
-    # With SNAT, the defect below loses a request here too, but only in some runs.
-    param(["uplink"], "new MACs", id="new-macs"),
-    param(["uplink"], "late NIC", id="late-nic"),
-    param(["uplink SNAT"], "late NIC", id="late-nic-snat", marks=defect("hosts use the routes from before the crash as soon as the tunnel is up")),
+    param(["uplink", "uplink SNAT"], "new MACs", id="new-macs"),
+    param(["uplink", "uplink SNAT"], "late NIC", id="late-nic"),
 ])
 def test_uplinks_lose_no_request(site, paths, change):
     requests = Requests(site, *paths)
@@ -87,7 +76,6 @@ def test_uplinks_lose_no_request(site, paths, change):
     requests.check()
 
 
-@defect("the starting node announces the router's MAC before it learns that its port stands by")
 @mark.parametrize("has_new_mac", [param(False, id="same-macs"), param(True, id="new-macs")])
 def test_a_shared_nic_loses_no_request_while_it_stands_by(site, has_new_mac):
     requests, before = Requests(site, "shared NIC"), len(site.lan.log("n1"))

@@ -48,6 +48,9 @@ package final class UplinkDaemon: Sendable {
     /// Sets the prefixes to announce.
     package func announce(_ prefixes: Set<Prefix>) { thread.order { $0.announced = prefixes } }
 
+    /// Reports all routes again, because another host has marked them as stale.
+    package func renewRoutes() { thread.order { $0.renewals += 1 } }
+
     /// Copies carrier and MTU of the uplink's interface to the daemon's interface. `mtu` is `nil` if the uplink's interface is missing.
     package func setLink(hasCarrier: Bool, mtu: UInt32?) {
         thread.order { ($0.hasCarrier, $0.mtu) = (hasCarrier, mtu ?? $0.mtu) }

@@ -17,6 +17,8 @@ struct UplinkRun {
         var announced: Set<Prefix> = []
         var hasCarrier = true
         var mtu: UInt32?
+        /// Counts the requests for a full report.
+        var renewals = 0
     }
 
     private let path: PortPath
@@ -44,6 +46,9 @@ struct UplinkRun {
     private var lookAgain: UInt64 = 0
     /// Time of the next full report, see ``reportAllIfDue()``.
     private var nextFullReport: UInt64
+    /// Until then, a full report would withdraw routes that the new daemon is about to learn.
+    private var graceEnd: UInt64 = 0
+    private var renewals = 0
 
     /// Pause before a namespace that failed is replaced, nanoseconds.
     private static let namespacePause: UInt64 = 2_500_000_000
@@ -107,7 +112,8 @@ struct UplinkRun {
         (announced, hasCarrier, mtu, configured, leftRoutesExpiry) = ([], true, nil, nil, nil)
         routes = NamespaceRoutes()
         // Keep the stale routes until the new daemon had time to learn them again.
-        nextFullReport = min(nextFullReport, monotonicNanoseconds() + Self.grace)
+        graceEnd = monotonicNanoseconds() + Self.grace
+        nextFullReport = min(nextFullReport, graceEnd)
         (lookAgain, configures) = (0, 0)
         // If an earlier daemon had routes, ask neighbors to keep those learned from it (graceful restart).
         isRecovering = !left.isEmpty
@@ -152,6 +158,10 @@ struct UplinkRun {
             throw GatewayError("the daemon keeps exiting: see \(files).log")
         }
         try follow(namespace, now)
+        if orders.renewals != renewals {
+            renewals = orders.renewals
+            nextFullReport = min(nextFullReport, max(now, graceEnd))
+        }
         if now >= nextFullReport { reportAllIfDue() }
     }
 

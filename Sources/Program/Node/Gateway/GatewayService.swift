@@ -46,6 +46,10 @@ final class GatewayService: NodeService {
         var isAskingSessions = false
         /// Uplinks of this host without a daemon: their interface is missing, or they are disabled.
         var idle: Set<PortPath> = []
+        /// Uplinks of unreachable hosts, and the number of consecutive checks that found them so.
+        var lostChecks: [PortPath: Int] = [:]
+        /// When another gateway was last unreachable. It may have marked this host's routes as stale.
+        var lastApart: ContinuousClock.Instant?
     }
     private let running = Mutex(Running())
 
@@ -88,7 +92,9 @@ final class GatewayService: NodeService {
             // Routes of an uplink without a daemon are leftovers of an earlier run that other hosts still replicate.
             Controller("stale-routes", every: .seconds(5), thread: worker) { [self] _ in
                 for path in running.withLock({ $0.idle }) { withdrawRoutes(of: path) }
+                renewRoutesAfterPartition()
             }.with(initialDelay: .seconds(5)),
+            Controller("lost-uplinks", every: .seconds(1), thread: worker) { [self] _ in markLostUplinks() },
         ]
     }
 
@@ -221,6 +227,41 @@ final class GatewayService: NodeService {
             agent.state.allRoutes.lazy.filter { $0.key.port == port && !$0.route.gateways.isEmpty }
                 .map { ($0.key.prefix, $0.route) },
             uniquingKeysWith: { a, _ in a })
+    }
+
+    /// Marks the routes of unreachable hosts' uplinks as stale. A host that boots has its tunnels before its uplinks work, and
+    /// its routes from before the crash would attract traffic at once.
+    private func markLostUplinks() {
+        let topology = replica.state.topology
+        // Only hosts with a routing daemon report, and an isolated host can't judge the others.
+        let mayJudge =
+            running.withLock { !$0.daemons.isEmpty } && replica.agreement.leader != nil
+            && agent.tunnels().contains { $0.state == .up }
+        let lost = topology.ports.uplinks.filter { path in
+            topology.ports[path]?.host.map { $0 != agent.host && !agent.canReach(host: $0) } == true
+        }
+        let checks = running.withLock { running in
+            if !lost.isEmpty { running.lastApart = .now }
+            let before = running.lostChecks
+            running.lostChecks = [:]
+            for path in lost where mayJudge { running.lostChecks[path] = before[path, default: 0] + 1 }
+            return running.lostChecks
+        }
+        // The second check, so that a short flap changes no route.
+        for (path, count) in checks where count == 2 {
+            let port = Wire.Tag.port(path)
+            report(known(port).filter { $0.value != $0.value.stale }.map { ($0.key, $0.value.stale) }, port)
+        }
+    }
+
+    /// Reports routes again that another gateway has marked as stale, although this host kept them.
+    private func renewRoutesAfterPartition() {
+        let daemons = running.withLock { running in
+            running.lastApart.map { .now - $0 < .seconds(60) } == true ? running.daemons : [:]
+        }
+        for (path, daemon) in daemons where known(.port(path)).values.contains(where: { $0 == $0.stale }) {
+            daemon.renewRoutes()
+        }
     }
 
     private func withdrawRoutes(of path: PortPath) {

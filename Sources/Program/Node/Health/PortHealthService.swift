@@ -57,6 +57,15 @@ final class PortHealthService: NodeService {
         }
     }
 
+    /// Starts segment ports as down, as an orderly stop leaves them. After a crash, the stored state doesn't say that another
+    /// port has taken over. The port would announce the routers' MACs, and then stand by while switches send to it.
+    func start() {
+        let standby = Self.leaving(agent.topology, host: agent.host, carrying: agent.carryingPorts())
+        watched.withLock { watched in
+            for path in standby.sorted() { note(path, isUp: false, &watched.reports, isLogged: false) }
+        }
+    }
+
     /// Reports segment ports of this host as down and closes them, because the host stops.
     func withdraw() {
         hasWithdrawn.withLock { $0 = true }
