@@ -17,6 +17,10 @@ struct SegmentClaims {
     private let agent: Agent
     private let alarms: AlarmBoard
     private let flowState: FlowStateService
+    private let started = monotonicNanoseconds()
+    /// How long a starting node waits for the other hosts' state. After a crash, its own doesn't say that a rival has taken over,
+    /// and switches would follow its announcements to a port that stands by.
+    private static let catchUpNanoseconds: UInt64 = 3_000_000_000
     private let cluster: UInt64
     private var contests: [PortPath: SegmentContest] = [:]
     private var reports = HealthReports()
@@ -50,6 +54,9 @@ struct SegmentClaims {
             let decision = contests[path, default: SegmentContest()].step(
                 rivals: rivals, isWorking: isWorking, isCarrier: carrying[path] != nil, reach: reach(), now: now)
             decisions[path] = decision
+            if !rivals.isEmpty, !flowState.replication.isCaughtUp, now < started + Self.catchUpNanoseconds {
+                decisions[path]?.mayAnnounce = false
+            }
             note(path, yields: decision.yields, now)
             // Hosts on this side get no rows from the rival. They must know at once when its tunnels come back.
             for rival in decision.yielding { note(rival, yields: true, now) }

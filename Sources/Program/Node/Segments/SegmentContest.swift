@@ -85,7 +85,10 @@ package struct SegmentContest: Sendable {
             apartSince[rival.path] = now
             lastClaim = nil
         }
+        let known = apartSince.count
         apartSince = apartSince.filter { entry in apart.contains { $0.path == entry.key } }
+        // It may have carried the segment meanwhile.
+        let hasRivalReturned = apartSince.count < known
         heard = heard.filter { now < $0.value.at + Self.claimLifetime }
         var decision = Decision()
         var standing: SegmentClaim.Standing?
@@ -108,7 +111,8 @@ package struct SegmentContest: Sendable {
                 decision.mayAnnounce = false
             }
         }
-        decision.announcesAgain = decision.yields != last.yields || !decision.yielding.isSubset(of: last.yielding)
+        decision.announcesAgain =
+            hasRivalReturned || decision.yields != last.yields || !decision.yielding.isSubset(of: last.yielding)
         if let standing, isClaimDue(standing, decision, now) {
             decision.claim = standing
             lastClaim = (standing, decision.yields, now)
