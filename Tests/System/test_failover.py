@@ -144,6 +144,24 @@ def test_connections_follow_their_client(lan, kind, crashes):
         exchange(client_first + server_first)
 
 
+@mark.long
+def test_direct_connections_to_a_server_with_a_floating_ip_follow_their_client(lan):
+    """The router looks such a server's replies up, but has no NAT state for them."""
+    site = Site(lan, Segment)
+    server = site.servers[0].addresses[4]
+    router = site.shop["routers"]["gw"]
+    router["floating"] = {address(1, 200): server}
+    router["vips"] = [vip for vip in router["vips"] if vip["port"] != PORT]
+    lan.apply({"tenants": {"shop": site.shop}})
+    connections = [site.connect(server, TCP) for _ in range(3)]
+    site.await_replication(connections)
+    for move in fail_over, fail_back:
+        move(site, crashes=False)
+        exchange(connections)
+        lan.restart("n3")
+        exchange(connections)
+
+
 @mark.parametrize("kind", [
     Segment,
     pytest.param(Uplinks, marks=mark.long),
