@@ -19,5 +19,6 @@ package enum Reports {
     package static let tunnels: NodeReport<[TunnelAnswer]> = "tunnels"
     package static let uplinks: NodeReport<[UplinkAnswer]> = "uplinks"
     package static let rules: NodeReport<[RuleAnswer]> = "rules"
+    package static let roles: NodeReport<HostRoles> = "roles"
     package static let trace: NodeReport<TraceAnswer> = "trace"
 }

@@ -304,7 +304,7 @@ package struct Raft: Sendable {
 
     /// Ticks until the next one that may have an effect. Valid only directly after a tick, and until any other input.
     package var quietTicks: Int {
-        guard role == .leader else { return mayCampaign ? max(1, electionTimeout - elapsed) : options.electionTicks }
+        guard role == .leader else { return mayCampaign || leader != nil ? max(1, electionTimeout - elapsed) : options.electionTicks }
         if members.list.contains(where: { $0.role == .joining }) || progress.keys.contains(where: lacksCommit) {
             return 1
         }
@@ -315,7 +315,13 @@ package struct Raft: Sendable {
     private mutating func tick(_ effects: inout [Effect]) {
         elapsed += 1
         if role == .leader { return tickLeader(&effects) }
-        if elapsed >= electionTimeout, mayCampaign { campaign(isPre: true, &effects) }
+        guard elapsed >= electionTimeout else { return }
+        if mayCampaign {
+            campaign(isPre: true, &effects)
+        } else if !isInstalling {
+            // A learner holds no election, but must not take a silent leader for a quorum.
+            leader = nil
+        }
     }
 
     /// Whether this member may start an election. A member that an uncommitted entry removes still may: its log may be the only

@@ -47,6 +47,7 @@ package struct Alarm: Hashable, Sendable {
         case trial
         case datagrams
         case uplinks
+        case bgp
         case withdrawn
         case segment
         case services
@@ -70,7 +71,7 @@ package struct Alarm: Hashable, Sendable {
         package var isClusterAlarm: Bool {
             switch self {
             case .leader, .reserve, .tunnels, .keys, .withdrawn, .segment, .pool, .published, .expectation, .trial,
-                .metadata, .hostBridge, .snapshot, .crash, .datapath, .capacity:
+                .metadata, .hostBridge, .snapshot, .crash, .datapath, .capacity, .bgp:
                 false
             default: true
             }

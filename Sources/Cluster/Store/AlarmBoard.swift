@@ -32,10 +32,16 @@ package final class AlarmBoard: Sendable {
 
     package func clear(_ kind: Alarm.Kind, about subject: String = "") { change(kind) { $0[subject] = nil } }
 
-    /// Replaces all alarms of a kind.
+    /// Replaces all alarms of a kind. Of those with one subject, the first counts the others.
     package func set(_ kind: Alarm.Kind, _ current: [Alarm]) {
         assert(current.allSatisfy { $0.kind == kind })
-        change(kind) { $0 = Dictionary(current.map { ($0.subject, $0) }) { first, _ in first } }
+        let bySubject = Dictionary(grouping: current, by: \.subject).mapValues { alike in
+            var alarm = alike[0]
+            let others = Set(alike.map(\.cause)).count - 1
+            if others > 0 { alarm.cause += " (and \(others) more)" }
+            return alarm
+        }
+        change(kind) { $0 = bySubject }
     }
 
     /// Replaces all alarms of a kind by one or none.

@@ -54,6 +54,21 @@ extension Agent {
         }
     }
 
+    /// The blocks that this host should hold of each address that it may need.
+    @available(*, noasync)
+    package func portReserves() -> [PortDemand] {
+        let (names, topology) = translatingRouters
+        let hosts = topology.hosts.keys.count(where: topology.forwards)
+        return neededAddresses.compactMap { key in
+            guard let router = names[key.zone],
+                let blocks = Agent.blocks(of: key.address, topology.routers[router], in: topology)
+            else { return nil }
+            return PortDemand(
+                pool: PortBlock.pool(key.address, of: router), blocks: blocks,
+                count: UInt32(TranslationPorts.reserve(of: blocks, hosts: hosts)), isNeeded: false)
+        }
+    }
+
     /// Keeps windows for loans. Call this before requesting their blocks.
     package func setAside(_ windows: [UInt16], of pool: String) {
         if let key = Agent.key(of: pool) { state.withPorts { $0.setAside(windows, of: key) } }
@@ -94,7 +109,7 @@ extension Agent {
         isScarce: (_ pool: String, _ blocks: Range<UInt32>) -> Bool
     ) -> [(pool: String, blocks: [UInt32])] {
         let now = monotonicNanoseconds()
-        let needed = neededAddresses
+        let kept = Dictionary(portReserves().map { (Agent.key(of: $0.pool), Int($0.count)) }) { $1 }
         let (names, topology) = translatingRouters
         let held = state.withPorts { ports in ports.pools.filter { !$0.blocks.isEmpty }.map(\.key) }
         let scarce = held.filter { key in
@@ -108,7 +123,7 @@ extension Agent {
             return ports.takeIdle(
                 before: now &- min(now, AgentLimits.idlePortsNanoseconds), scarce: Set(scarce),
                 before: now &- min(now, AgentLimits.scarcePortsNanoseconds), isLent: state.isInLentWindow
-            ) { needed.contains($0) }
+            ) { kept[$0] ?? 0 }
         }
         return idle.compactMap { key, blocks in
             // The cluster itself takes back the blocks of a removed router.

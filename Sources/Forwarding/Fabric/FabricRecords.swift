@@ -176,6 +176,7 @@ package struct HostRecord: Sendable {
     /// Largest layer 3 packet that fits all tunnels to it, in bytes.
     package var mtu: Int32
     package var tag: Tag
+    package var isDrained: Bool
 }
 
 /// The location of an address that the topology declares.

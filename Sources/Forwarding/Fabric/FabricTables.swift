@@ -136,7 +136,10 @@ package struct FabricTables: Sendable {
             let tunnels = name == localHost ? [] : topology.tunnels(from: localHost, to: name)
             // A packet may take any of the tunnels, so the smallest MTU counts.
             let mtu = tunnels.map { $0.zone.overlayMTU(underlay: $0.remote.family) }.min()
-            hosts.append(HostRecord(isReachable: mtu != nil, mtu: Int32(mtu ?? 0), tag: .host(name)))
+            hosts.append(
+                HostRecord(
+                    isReachable: mtu != nil, mtu: Int32(mtu ?? 0), tag: .host(name), isDrained: topology.isDrained(name)
+                ))
         }
     }
 

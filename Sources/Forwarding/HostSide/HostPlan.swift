@@ -107,6 +107,7 @@ package struct HostPlan: Sendable {
     private mutating func addEgresses() {
         let kept = desired.egresses.map { state.peer(of: $0.bound).flatMap { EgressID(interface: $0.name) } }
         var free = EgressID.all.filter { !kept.contains($0) }[...]
+        var withoutExit: [DesiredHostState.Egress] = []
         for (egress, kept) in zip(desired.egresses, kept) {
             guard let number = kept ?? free.popFirst() else { continue }
             let families = egress.families.filter { $0 == .ipv4 || state.hasIPv6 }
@@ -129,10 +130,12 @@ package struct HostPlan: Sendable {
             descriptions[pair.bound] = "the egress link of \(egress.router)"
             egresses.append((egress, number))
             guard !egress.families.isEmpty, families.allSatisfy({ state.exits[$0] == nil }) else { continue }
-            let cause =
-                "workloads behind \(egress.router) have no egress, because the host has no default route for them"
-            issues.append(Issue(subject: egress.bound, cause: cause, remedy: "add a default route"))
+            withoutExit.append(egress)
         }
+        guard let first = withoutExit.first else { return }
+        let routers = "\(first.router)" + (withoutExit.count > 1 ? " and \(withoutExit.count - 1) more routers" : "")
+        let cause = "workloads behind \(routers) have no egress, because the host has no default route for them"
+        issues.append(Issue(subject: first.bound, cause: cause, remedy: "add a default route"))
     }
 
     private mutating func add(

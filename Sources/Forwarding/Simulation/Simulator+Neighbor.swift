@@ -147,7 +147,8 @@ extension Simulator {
     }
 
     /// Updates a router's neighbor from a flooded ARP packet or advertisement (RFC 826, RFC 4861 section 7.2.5). That happens
-    /// when a shared address moves to another machine. Unknown neighbors aren't learned here, but requested when they are needed.
+    /// when a shared address moves to another machine. An unknown neighbor is learned only if it announces itself: another
+    /// host may have given up on it.
     mutating func overhear(_ index: Int32) {
         let (address, mac): (IPAddress, MACAddress)
         if key.etherType == EtherType.arp {
@@ -169,8 +170,9 @@ extension Simulator {
             return
         }
         switch state.neighbor(address, port: portRecords[Int(index)].tag) {
-        case .unknown, .at(mac): return
-        case .at, .unreachable: learnNeighbor(address, mac, owner: index)
+        case .at(mac): return
+        case .unknown where key.etherType == EtherType.arp && key.ipSource != key.ipDestination: return
+        case .at, .unreachable, .unknown: learnNeighbor(address, mac, owner: index)
         }
     }
 

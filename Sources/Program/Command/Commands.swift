@@ -22,6 +22,7 @@ package enum Commands {
         TunnelsCommand.self, BGPCommand.self, StatusCommand.self, DoctorCommand.self, LogLevelCommand.self,
     ]
     package static let cluster: any ParsableCommand.Type = ClusterCommand.self
+    package static let maintenance: [any ParsableCommand.Type] = [DrainCommand.self, UndrainCommand.self]
     package static let use: any ParsableCommand.Type = UseCommand.self
     package static let remote: any ParsableCommand.Type = RemoteCommand.self
     package static let lab: any ParsableCommand.Type = LabCommand.self
@@ -57,6 +58,6 @@ package enum Commands {
     private static let equivalents = [
         "audit": "history", "rollback": "undo", "revert": "undo", "backup": "cluster snapshot save",
         "restore": "cluster snapshot restore", "bootstrap": "cluster init", "tcpdump": "capture", "pcap": "capture",
-        "conntrack": "state", "validate": "check",
+        "conntrack": "state", "validate": "check", "cordon": "drain", "uncordon": "undrain",
     ]
 }

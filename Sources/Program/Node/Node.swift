@@ -153,6 +153,7 @@ package final class Node: Sendable {
                 agent: agent, alarms: alarms, choice: configuration.datapath,
                 causesOfFallback: context.causesOfFallback, restart: { context.onRestart.closure?() }),
             KubernetesReconciler(replica: replica, runtime: runtime, apiServer: configuration.kubernetesAPIServer),
+            LeadershipController(name: name, replica: replica),
             LostAddressController(name: name, replica: replica, file: identityFile, hostThread: hostThread),
             MemoryController(hostThread: hostThread),
             MigrationController(name: name, replica: replica, workloads: agent.machines),
@@ -215,6 +216,7 @@ package final class Node: Sendable {
 
     /// Stops the node. Its flows go on forwarding.
     package func stop() async {
+        for service in services { await service.handOver() }
         // The flows outlive the node, so they must follow every change that it still acknowledges.
         context.runtime.cancel(except: TopologyApplier.controller)
         for service in services.reversed() { service.withdraw() }

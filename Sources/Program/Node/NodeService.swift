@@ -19,6 +19,8 @@ protocol NodeService: Sendable {
     func register(in router: inout PeerRouter)
     /// The replica runs, so other nodes can be called.
     func connect() throws
+    /// The node is about to stop, but its controllers still run.
+    func handOver() async
     /// Makes others stop sending traffic to this host, which still forwards and reaches the cluster.
     func withdraw()
     /// Releases threads and processes. The API and the replica have stopped.
@@ -31,6 +33,7 @@ extension NodeService {
     func start() {}
     func register(in router: inout PeerRouter) {}
     func connect() {}
+    func handOver() async {}
     func withdraw() {}
     func stop() {}
 }

@@ -28,8 +28,8 @@ struct Selvage: AsyncParsableCommand {
             CommandGroup(name: "Troubleshooting", subcommands: Commands.why),
             CommandGroup(
                 name: "Administration",
-                subcommands: [
-                    Commands.cluster, Commands.remote, Commands.use, NodeCommand.self, Commands.lab,
+                subcommands: [Commands.cluster] + Commands.maintenance + [
+                    Commands.remote, Commands.use, NodeCommand.self, Commands.lab,
                     InstallCommand.self, UninstallCommand.self,
                 ]),
         ])

@@ -42,6 +42,14 @@ package struct HostTool: Sendable {
         throw Failure(description: "\(name) failed: \(lines.joined(separator: "; ").prefix(Self.complaintBytes))")
     }
 
+    /// Whether systemd is shutting the host down or rebooting it.
+    @available(*, noasync)
+    package static func isSystemStopping() -> Bool {
+        guard access("/run/systemd/system", F_OK) == 0 else { return false }
+        let state = try? HostTool { _ in false }.run(["systemctl", "show", "--property=SystemState", "--value"])
+        return state?.hasPrefix("stopping") == true
+    }
+
     private static func file(_ text: String) throws -> Descriptor {
         let file = Descriptor(try SystemError.check(cl_memory_file(), "create a file in memory"))
         let count = text.utf8.count

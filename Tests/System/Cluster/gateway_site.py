@@ -36,6 +36,7 @@ class GatewaySite:
         configuration.write_text(UPSTREAM)
         lan.router.run("bird", "-c", configuration, "-s", configuration.with_suffix(".sock"))
         public, private = (VM(lan, f"server{n}", "n3", n, 11, security="web") for n in (1, 2))
+        self.servers = public, private
         # The client, and the server's address and port.
         self.paths = {
             "uplink": (lan.far, FRONTENDS["uplink"], PORT),

@@ -70,15 +70,15 @@ import Wire
         #expect(state.withPorts { $0.takeWanted().map(\.count) } == [1], "more than half are used")
         state.withPorts { $0.set(key, [16, 37, 38, 39, 40], now: 2) }
         // Unused blocks go when their time has come, but for a reserve. The used one stays.
-        #expect(state.withPorts { $0.takeIdle(before: 2, keeping: { _ in true }).isEmpty })
-        #expect(state.withPorts { $0.takeIdle(before: 3, keeping: { _ in true }).map(\.blocks) } == [[40]])
-        #expect(state.withPorts { $0.takeIdle(before: 3, keeping: { _ in false }).map(\.blocks) } == [[37, 38, 39]])
+        #expect(state.withPorts { $0.takeIdle(before: 2, keeping: { _ in 4 }).isEmpty })
+        #expect(state.withPorts { $0.takeIdle(before: 3, keeping: { _ in 4 }).map(\.blocks) } == [[40]])
+        #expect(state.withPorts { $0.takeIdle(before: 3, keeping: { _ in 0 }).map(\.blocks) } == [[37, 38, 39]])
         #expect(state.withPorts { $0[key]?.blocks } == [16])
         // Where others go without, even what is kept in case goes, and sooner.
         let spare = TranslationPorts.Key(zone: key.zone, address: IPAddress(IPv4Address(bits: 0x0a00_000a)))
         state.withPorts { $0.set(spare, [17], now: 5) }
-        #expect(state.withPorts { $0.takeIdle(before: 6, keeping: { _ in true }).isEmpty })
-        let given = state.withPorts { $0.takeIdle(before: 1, scarce: [spare], before: 6, keeping: { _ in true }) }
+        #expect(state.withPorts { $0.takeIdle(before: 6, keeping: { _ in 4 }).isEmpty })
+        let given = state.withPorts { $0.takeIdle(before: 1, scarce: [spare], before: 6, keeping: { _ in 4 }) }
         #expect(given.map(\.key) == [spare] && given.map(\.blocks) == [[17]])
         // All blocks taken: there is no asking for a while.
         state.withPorts { $0.noteExhausted(key, PortBlock.blocks(of: .translation), now: 5) }

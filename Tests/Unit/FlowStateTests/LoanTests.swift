@@ -97,7 +97,9 @@ import Wire
         #expect(heir.source(for: request(50_000, from: 2)) == .pending)
         func returnedBlocks() -> Int {
             heir.withPorts { ports in
-                ports.takeIdle(before: 2, isLent: heir.isInLentWindow) { _ in true }.flatMap(\.blocks).count
+                ports.takeIdle(before: 2, isLent: heir.isInLentWindow) { _ in TranslationPorts.reserveBlocks }.flatMap(
+                    \.blocks
+                ).count
             }
         }
         #expect(returnedBlocks() == 0)
@@ -113,7 +115,7 @@ import Wire
         #expect(isKept)
         _ = table.expire(now: 200 * second)
         #expect(table.loan(of: loan.group) == loan)
-        _ = table.withPorts { [pool] in $0.takeIdle(before: 0, scarce: [pool]) { _ in true } }
+        _ = table.withPorts { [pool] in $0.takeIdle(before: 0, scarce: [pool]) { _ in TranslationPorts.reserveBlocks } }
         let isStillKept = table.keepLoan(loan, used: 200 * second, newEntries: &entries)
         #expect(!isStillKept && table.loan(for: request(40_000)) == nil)
         _ = table.expire(now: 300 * second)

@@ -14,6 +14,7 @@ struct AnnouncementPolicyTests {
         /// Patience without tunnels 100 ms, without a leader a minute.
         var speaker = BGPSpeaker(system: 65001)
         var milliseconds: UInt64 = 0
+        var isDrained = false
 
         /// The stances during some time with these peers, named h2 and so on. Repetitions are left out.
         @discardableResult
@@ -23,7 +24,7 @@ struct AnnouncementPolicyTests {
             for _ in 0..<time / 50 {
                 milliseconds += 50
                 policy.update(
-                    PeerView(hasLeader: leader, peers: named), rivals: rivals, speaker,
+                    PeerView(hasLeader: leader, peers: named), rivals: rivals, speaker, isDrained: isDrained,
                     now: milliseconds * 1_000_000)
                 let word = String("\(policy.stance)".prefix { $0 != "(" })
                 if stances.last != word { stances.append(word) }
@@ -55,6 +56,21 @@ struct AnnouncementPolicyTests {
         var host = Host()
         #expect(host.run(500, leader: true, up, up) == ["starting"])
         #expect(host.run(50, leader: true, up, up) == ["announcing"])
+    }
+
+    @Test func `a drained host withdraws only for an uplink that works and isn't drained`() {
+        func peer(uplinks: Set<String>) -> Peer {
+            Peer(
+                isVoter: true, tunnel: .up,
+                contact: .answers(Standing(hasLeader: true, hasTunnel: true, uplinks: uplinks)))
+        }
+        var host = Host()
+        host.isDrained = true
+        #expect(host.run(1000, leader: true, up) == ["starting"])
+        #expect(host.run(1000, leader: true, peer(uplinks: ["out2"])) == ["steppingBack"])
+        #expect(host.run(1000, leader: true, peer(uplinks: [])) == ["announcing"])
+        host.rivals["h2"]?.isDrained = true
+        #expect(host.run(1000, leader: true, peer(uplinks: ["out2"])) == ["announcing"])
     }
 
     @Test func `a host without a rival announces at once and always`() {

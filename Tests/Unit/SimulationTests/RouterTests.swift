@@ -382,7 +382,7 @@ import Wire
     }
 
     @Test(arguments: [false, true])
-    func `a router goes by what is announced of a neighbor that it asked for, and learns nothing else of it`(isV6: Bool)
+    func `a router learns a neighbor from its announcement, unless that is tagged`(isV6: Bool)
         throws
     {
         let host = TestHost(
@@ -412,9 +412,7 @@ import Wire
             for learned in verdict.learned { host.state.learn(learned) }
             #expect(tagged || !verdict.isCacheable)
         }
-        announce()
-        #expect(host.state.neighbor(shared, port: port) == .unknown)
-        for known in [NeighborState.at(MACAddress(bits: 0x0e22)), .unreachable] {
+        for known in [NeighborState.unknown, .at(MACAddress(bits: 0x0e22)), .unreachable] {
             host.state.set(known, shared, port: port)
             announce()
             #expect(host.state.neighbor(shared, port: port) == .at(mac))

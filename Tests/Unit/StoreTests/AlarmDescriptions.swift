@@ -354,6 +354,13 @@ extension Alarm.Kind {
             * **Impact:** The uplink has no BGP sessions, so it neither advertises nor learns routes.
             * **Action:** Run `selvage bgp status`, and fix the reported error.
             """
+        case .bgp:
+            """
+            * **Cause:** A BGP session of an [uplink](../how-to/bgp.md) or a routed underlay has been down for 7 seconds.
+            * **Impact:** No routes are exchanged with that peer. Other sessions take its traffic, if there are any.
+            * **Action:** `selvage bgp status` shows the last error. Check the link, and the peer's address, AS \
+            number and password.
+            """
         case .withdrawn:
             """
             * **Cause:** A host with an [uplink](../how-to/bgp.md) (a router port with BGP peers) has lost all its \

@@ -87,6 +87,7 @@ extension StatusAnswer.RaisedAlarm {
     fileprivate var tenant: String? {
         switch Alarm.Kind(rawValue: kind) {
         case .pool: String(subject.prefix { $0 != "/" })
+        case .bgp: PortPath(String(subject.prefix { $0 != " " }))?.device.tenant
         case .expectation: subject.split(separator: " ").last.map(String.init)
         default: nil
         }

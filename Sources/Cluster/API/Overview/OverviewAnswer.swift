@@ -13,6 +13,7 @@ struct OverviewAnswer: Codable, Sendable {
         var encryptedTunnels: Int
         /// The far hosts of its tunnels that aren't known to work.
         var unreached: [String]
+        var isDrained: Bool
     }
 
     /// A BGP session, or an uplink without one.
@@ -50,7 +51,8 @@ extension OverviewAnswer {
                 HostRow(
                     name: name, datapath: host.datapath, ports: host.ports, tunnels: host.tunnels.count,
                     encryptedTunnels: host.tunnels.count { $0.encrypted == true },
-                    unreached: host.tunnels.filter { $0.state != "up" }.map(\.host)))
+                    unreached: host.tunnels.filter { $0.state != "up" }.map(\.host), isDrained: topology.isDrained(name)
+                ))
         }
         let distinct = Self.merged(all.filter { !$0.isWarning } + all.filter(\.isWarning))
         problems = Array(distinct.prefix(Self.mostProblems))

@@ -41,6 +41,9 @@ package enum Questions {
         Reports.rules, "Packets that matched chain, security group and NAT rules since a node started.",
         ["matching": "Only rules whose line contains this text, as in `acme/web` or `drop`."], on: .details
     ) { RuleAnswer.all($0.agent, matching: $1["matching"]) }
+    package static let roles = NodeQuestion(
+        Reports.roles, "The VIPs, uplinks and other roles of a node's host, and its workloads.", on: .status,
+        gather: { try? await $0.replica.status() }, answer: { $0.roles($1) })
     package static let trace = NodeQuestion(
         Reports.trace, "Trace a simulated packet step by step. Nothing is sent.",
         [
@@ -61,6 +64,7 @@ package enum Questions {
     /// Questions whose endpoint is the usual one. ``NodeEndpoints`` adapts those of `trace` and `metrics`.
     static let plain: [any AnyQuestion] = [
         status.viewable, flows, datapath.viewable, state, replication, tunnels.viewable, uplinks, rules.viewable,
+        roles.viewable,
     ]
 
     /// Answers a question that another node forwarded.
@@ -92,6 +96,9 @@ package protocol ReportSource: Sendable {
     func daemons() async -> [String: DaemonStatus]
     /// The hosts that announce a VIP's address, in order.
     func announcers(of address: IPAddress, byBGP: Bool) -> [String]
+    /// - Parameter status: `nil` while the node stops.
+    @available(*, noasync)
+    func roles(_ status: ReplicaStatus?) -> HostRoles
     /// The host's part in a packet that a router sends it, in words.
     func followOutside(_ key: FlowKey, from router: DevicePath) -> (text: String, isDropped: Bool)
     func followInbound(_ request: ConnectionTuple) -> InboundStep

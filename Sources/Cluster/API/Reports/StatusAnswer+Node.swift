@@ -24,9 +24,15 @@ extension StatusAnswer {
             datapath: agent.datapath.kind.rawValue, processID: getpid(), uptimeSeconds: node.uptimeSeconds, ports: [],
             problems: [])
         crashes = node.crashes
-        let down = Set(((try? LinkCache.links()) ?? []).filter { $0.flags & UInt32(IFF_RUNNING) == 0 }.map(\.name))
+        let links = (try? LinkCache.links()) ?? []
+        let down = Set(links.filter { $0.flags & UInt32(IFF_RUNNING) == 0 }.map(\.name))
         let topology = agent.topology
-        ports = agent.bindings().map {
+        if topology.isDrained(agent.host) { isDrained = true }
+        // The node creates egress links itself, and raises an alarm if it can't.
+        let bindings = agent.bindings().filter { binding in
+            !binding.port.isOutside || links.contains { $0.name == binding.interface }
+        }
+        ports = bindings.map {
             Binding(
                 port: $0.port.description, interface: $0.interface, isBound: $0.number != nil, problem: $0.problem,
                 warning: warnings[$0.port],

@@ -15,6 +15,7 @@ type HostRow = {
     tunnels: number;
     encryptedTunnels: number;
     unreached: string[];
+    isDrained?: boolean;
 };
 type UplinkRow = { port: string; host: string; peer?: string; state: string; accepted: number; announced: number };
 type Overview = { problems: Trouble[]; count: number; hosts: HostRow[]; uplinks: UplinkRow[] };

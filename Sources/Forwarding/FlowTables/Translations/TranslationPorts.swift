@@ -91,9 +91,14 @@ package struct TranslationPorts: Sendable {
     /// Maximum number of blocks that a host requests ahead of need: an eighth of an address. Packets without a free port may add
     /// more.
     static let maxBlocksAheadOfNeed = 128
-    /// Blocks kept of each address that the host may need, because only a leader grants new ones. A port is reserved for two
-    /// minutes after a TCP connection, so these last for two connections or health checks a second to each remote end.
+    /// The fewest blocks that a host keeps of each address that it may need.
     package static let reserveBlocks = 4
+
+    /// The blocks that a host holds in advance, because only a leader grants new ones. The hosts share half of an address's.
+    package static func reserve(of blocks: Range<UInt32>, hosts: Int) -> Int {
+        max(reserveBlocks, blocks.count / 2 / max(2, hosts))
+    }
+
     /// Windows in one request. They last a Linux client for about 900 connections.
     package static let windowsAtOnce = 4
 
@@ -256,10 +261,10 @@ package struct TranslationPorts: Sendable {
     ///   - scarce: addresses without free blocks in the cluster. Their blocks are given up sooner, the last one included.
     ///   - soon: replaces `time` for scarce addresses.
     ///   - isLent: whether loans or their connections use a port's window.
-    ///   - keeping: whether an address may still be needed. It then keeps up to ``reserveBlocks``.
+    ///   - keeping: the number of blocks to keep of an address that may still be needed.
     package mutating func takeIdle(
         before time: UInt64, scarce: Set<Key> = [], before soon: UInt64 = 0,
-        isLent: (UInt16, Key) -> Bool = { _, _ in false }, keeping: (Key) -> Bool
+        isLent: (UInt16, Key) -> Bool = { _, _ in false }, keeping: (Key) -> Int
     ) -> [(key: Key, blocks: [UInt32])] {
         var list: [(key: Key, blocks: [UInt32])] = []
         for place in pools.indices {
@@ -272,7 +277,7 @@ package struct TranslationPorts: Sendable {
                     && !isLent(UInt16(truncatingIfNeeded: Int(block) * PortBlock.size), pool.key)
             }
             var idle = pool.rowBlocks.filter(isIdle)
-            if !isScarce, keeping(pool.key) { idle = idle.suffix(max(0, pool.rowBlocks.count - Self.reserveBlocks)) }
+            if !isScarce { idle = idle.suffix(max(0, pool.rowBlocks.count - keeping(pool.key))) }
             idle += pool.blocks.filter { !pool.holds[Int($0)] && isIdle($0) }
             guard !idle.isEmpty else { continue }
             list.append((pool.key, idle))

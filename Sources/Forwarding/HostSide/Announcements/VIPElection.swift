@@ -16,6 +16,9 @@ package struct VIPClaim: Sendable, Equatable {
     package var rank: UInt64
     package var hold: Hold
 
+    /// The rank of a drained host: all its members count as shutting down. It loses to any host that serves the same VIPs.
+    package static func drained(_ rank: UInt64) -> UInt64 { rank & ~0xffff }
+
     package init(rank: UInt64, hold: Hold) { (self.rank, self.hold) = (rank, hold) }
 }
 

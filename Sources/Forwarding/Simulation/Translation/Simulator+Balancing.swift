@@ -30,10 +30,11 @@ extension Simulator {
             chosen = members.first { $0.address == server }.map { ($0, "it has the other fragments") }
         }
         if chosen == nil, let pool { chosen = chooseByLocality(pool, index, place) }
-        if chosen == nil, fallback == nil, let pool {
-            // A host whose node is down may still forward, or be back before the client gives up.
-            translating.acceptsLostHosts = true
-            chosen = chooseByLocality(pool, index, place)
+        // A host whose node is down may still forward, or be back before the client gives up.
+        for accepted in [MemberAvailability.drained, .lost]
+        where chosen == nil && (accepted == .drained || fallback == nil) {
+            translating.acceptedMembers = accepted
+            chosen = pool.flatMap { chooseByLocality($0, index, place) }
         }
         guard let pool, let (member, why) = chosen else {
             if let pool, let fallback {
@@ -146,7 +147,8 @@ extension Simulator {
     ) -> Bool {
         if pool.isMonitored, assumed != nil { depend(on: .health(of: member.identity, pool: own)) }
         if pool.isMonitored, state.health(of: member.identity, pool: own)?.isUp == false { return false }
-        return translating.acceptsLostHosts || !isOnLostHost(member, from: place.inPort, countsStopped: countsStopped)
+        return translating.acceptedMembers == .lost
+            || availability(of: member, from: place.inPort, countsStopped: countsStopped) <= translating.acceptedMembers
     }
 
     private func name(_ member: MemberRecord) -> String {

@@ -4,28 +4,43 @@ import FlowTables
 import Topology
 import Wire
 
+/// New connections go to the best members that a pool has.
+enum MemberAvailability: Comparable {
+    case ready
+    /// Its host is drained.
+    case drained
+    /// Its port is down, its host doesn't answer, or its node is stopped.
+    case lost
+}
+
 /// The hosts of pool members. Hosts learn within a fraction of a second that another one is lost, health checks take
 /// seconds, and not every pool has them.
 extension Simulator {
     /// Maximum number of routers between a virtual address and a member whose host is looked for.
     private static let routersToMember = 4
 
-    /// Whether a member's port is down, its host doesn't answer, or its node is stopped. The first and the last may be a migration
-    /// or a restart, and count only with `countsStopped`.
-    /// `port` is any port of the router that has the VIP.
-    mutating func isOnLostHost(_ member: MemberRecord, from port: Int32, countsStopped: Bool = true) -> Bool {
+    /// - Parameters:
+    ///   - port: any port of the router that has the VIP.
+    ///   - countsStopped: whether to count what may be a migration, a restart or maintenance, which open UDP sessions outlast.
+    mutating func availability(of member: MemberRecord, from port: Int32, countsStopped: Bool) -> MemberAvailability {
         let index = exit(to: member.address, from: port)
-        guard index >= 0 else { return false }
+        guard index >= 0 else { return .ready }
         let exit = portRecords[Int(index)]
-        if countsStopped, choices == nil {
+        let isPlanned = countsStopped && choices == nil
+        if isPlanned {
             depend(on: exit.tag)
             depend(on: .service(at: exit.tag))
-            if fabric.isDown(PortIndex(index), state) { return true }
+            if fabric.isDown(PortIndex(index), state) { return .lost }
         }
-        guard exit.attachment == .remote, exit.host >= 0 else { return false }
-        let host = fabric.hosts[Int(exit.host)].tag
-        depend(on: .path(host: host))
-        return !state.canReach(host) || countsStopped && state.isStopped(host)
+        guard exit.host >= 0 else { return .ready }
+        let host = fabric.hosts[Int(exit.host)]
+        if exit.attachment == .remote {
+            depend(on: .path(host: host.tag))
+            if !state.canReach(host.tag) || countsStopped && state.isStopped(host.tag) { return .lost }
+        }
+        guard isPlanned else { return .ready }
+        depend(on: host.tag)
+        return host.isDrained ? .drained : .ready
     }
 
     /// The only bound port by which a router's packets to an address leave; -1: it isn't known, or there are several.

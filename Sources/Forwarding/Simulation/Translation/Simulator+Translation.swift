@@ -24,8 +24,8 @@ struct TranslationProgress {
     var isStatic = false
     /// Pool member chosen for a new connection.
     var balance: BalanceChoice?
-    /// Whether members on hosts that don't answer may be chosen, because there is no other.
-    var acceptsLostHosts = false
+    /// The worst members that may be chosen, because there are no better ones.
+    var acceptedMembers = MemberAvailability.ready
     /// Source that an ICMP error leaves with, and the tuple that it quotes.
     var errorSource: IPAddress?
     var errorQuote: ConnectionTuple?

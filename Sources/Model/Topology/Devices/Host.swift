@@ -12,6 +12,8 @@ package struct Host: Sendable, Equatable {
     package var rate: UInt32?
     /// Further DNS names in the certificate of its node.
     package var dnsNames: [String] = []
+    /// Whether it leaves to other hosts every role that they can take.
+    package var isDrained = false
 
     package init(name: String) { self.name = name }
 }
@@ -33,6 +35,8 @@ extension Host: OperatorObject {
             Form<[String]>.list(.domain).refusing("has more than 8 names", "remove some") { $0.items.count > 8 },
             "Additional DNS names in the host's API certificate; 8 at most"
         ).since(9),
+        Field("drained", \.isDrained, .flag, "Set by `selvage drain`. A request without this key leaves it unchanged")
+            .only(in: .api).since(15),
     ]
 
     private static let address = Form<IPAddress>.described("an IP address") { IPAddress($0) }
@@ -40,12 +44,15 @@ extension Host: OperatorObject {
 
     /// A manifest needn't repeat the addresses that a host joined with.
     package mutating func inherit(from topology: Topology, _ given: Value, _ dialect: Dialect) {
+        if given["drained"] == nil { isDrained = topology.hosts[name]?.isDrained ?? false }
         guard dialect == .manifest, given["address"] == nil, given["zones"] == nil else { return }
         tunnelAddresses = topology.hosts[name]?.tunnelAddresses ?? [:]
     }
 }
 
 extension Topology {
+    package func isDrained(_ host: String?) -> Bool { host.flatMap { hosts[$0] }?.isDrained ?? false }
+
     /// The host of a name, new if there is none, with an address for tunnels in the zone `default`.
     package func host(_ name: String, at tunnelAddress: String?) -> Host {
         var host = hosts[name] ?? Host(name: name)

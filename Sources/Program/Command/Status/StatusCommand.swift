@@ -10,7 +10,8 @@ struct StatusCommand: ReportingCommand {
     static let configuration = CommandConfiguration(
         commandName: "status", abstract: "Show cluster health, including any problems and what they affect.",
         discussion: """
-            Reports with the same cause are shown as one problem. -o wide lists every report, host and port binding.
+            Reports with the same cause are shown as one problem. -o wide lists every report, host and port binding. \
+            With a tenant's key, it shows that tenant's problems.
 
                 selvage status
                 selvage status --host h2 -o wide
@@ -25,6 +26,38 @@ struct StatusCommand: ReportingCommand {
     private static let timeout = Duration.seconds(3)
 
     func perform() async throws {
+        do {
+            try await showHosts()
+        } catch let refusal as APIRefusal where refusal.status == 403 && node.host == nil {
+            try await showTenant()
+        }
+    }
+
+    /// All that a tenant's key may know.
+    private struct TenantStatus: Codable {
+        struct Problem: Codable {
+            var cause: String
+            var remedy: String?
+            var isWarning: Bool
+        }
+
+        var problems: [Problem]
+    }
+
+    private func showTenant() async throws {
+        let status: TenantStatus = try await node.client.value("GET", "/v1/overview")
+        let count = status.problems.count { !$0.isWarning }
+        try output.show(status) {
+            print(count == 0 ? "OK: no problems" : "DEGRADED: \(counted(count, "problem"))")
+            for problem in status.problems {
+                let words = [problem.isWarning ? "warning" : "problem", problem.cause, problem.remedy]
+                print(words.compactMap(\.self).joined(separator: ": "))
+            }
+        }
+        if strict, count > 0 { throw ExitCode(ExitStatus.failed) }
+    }
+
+    private func showHosts() async throws {
         let incomplete = strict ? ExitStatus.failed : ExitStatus.unavailable
         if all || output.isTable, try node.meansCluster {
             let answers = try await node.askEverywhere(Reports.status, timeout: Self.timeout)

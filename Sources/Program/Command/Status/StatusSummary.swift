@@ -22,7 +22,7 @@ struct StatusSummary {
         let warnings = Triage(
             answers.flatMap { status in (status.warnings ?? []).map { Symptom(host: status.host, $0) } })
         let sections = [
-            [verdict(problems: triage.problems.count + (silent.isEmpty ? 0 : 1))] + pending + stale,
+            [verdict(problems: triage.problems.count + (silent.isEmpty ? 0 : 1))] + pending + drained + stale,
             outage(triage.effects) + lines(of: triage.problems, "problem") + lines(of: warnings.problems, "warning"),
             hosts + closedInterfaces,
         ]
@@ -43,6 +43,12 @@ struct StatusSummary {
                 "pending: revision \($0.revision) will be rolled back \($0.confirmSeconds) s after its commit; to keep it: selvage confirm \($0.revision)"
             ]
         }
+    }
+
+    private var drained: [String] {
+        let hosts = answers.filter { $0.isDrained == true }.map(\.host)
+        return hosts.isEmpty
+            ? [] : ["drained: \(brevity.list(hosts)); after the maintenance: selvage undrain \(hosts[0])"]
     }
 
     private var stale: [String] {

@@ -23,7 +23,9 @@ extension AnnouncementPolicy {
             // The families of a snippet aren't known.
             let hasSnippet = ports.contains { $0.uplink?.snippet != nil }
             guard hasSnippet || families(ports).isSuperset(of: families([port])) else { continue }
-            rivals[host] = Rival(uplinks: Set(ports.map(\.path.description)), servesMore: isEmpty && hasMachines(host))
+            rivals[host] = Rival(
+                uplinks: Set(ports.map(\.path.description)), servesMore: isEmpty && hasMachines(host),
+                isDrained: topology.isDrained(host))
         }
         return rivals
     }
@@ -34,9 +36,15 @@ extension AnnouncementPolicy.Reason {
     func alarm(_ path: PortPath, isLastResort: Bool) -> Alarm {
         let hosts = rivals.joined(separator: ", ")
         let what = isLastResort ? "is only a last resort behind" : "withdraws its routes in favor of"
-        let lacking = lack == .tunnels ? "all tunnels of this host are down" : "this host has no leader"
+        let lacking =
+            switch lack {
+            case .tunnels: "all tunnels of this host are down"
+            case .leader: "this host has no leader"
+            case .permission: "this host is drained"
+            }
         let remedy =
             switch (lack, isConfirmed) {
+            case (.permission, _): "selvage undrain"
             case (.tunnels, true): "see selvage tunnels, and open the tunnels' port in the firewalls"
             case (.leader, true): "see selvage cluster status, and open the nodes' TCP port in the firewalls"
             case (_, false): "restore connectivity to the other hosts; if they are off, start them"

@@ -15,8 +15,10 @@ package struct AnnouncementPolicy: Sendable {
         package var uplinks: Set<String>
         /// Whether it has machines or cables, and this host has none.
         package var servesMore: Bool
+        package var isDrained: Bool
 
-        package init(uplinks: Set<String>, servesMore: Bool = false) {
+        package init(uplinks: Set<String>, servesMore: Bool = false, isDrained: Bool = false) {
+            self.isDrained = isDrained
             self.uplinks = uplinks
             self.servesMore = servesMore
         }
@@ -24,8 +26,8 @@ package struct AnnouncementPolicy: Sendable {
 
     /// Why an uplink steps back.
     package struct Reason: Sendable, Equatable {
-        /// The thing that this host lacks.
-        package enum Lack: Sendable { case tunnels, leader }
+        /// The thing that this host lacks. A drained host lacks `permission`.
+        package enum Lack: Sendable { case tunnels, leader, permission }
 
         package var lack: Lack
         /// The hosts that it steps back for, sorted.
@@ -78,7 +80,7 @@ package struct AnnouncementPolicy: Sendable {
     ///
     /// - Parameter rivals: by name of the host.
     package mutating func update(
-        _ view: PeerView, rivals: [String: Rival], _ speaker: BGPSpeaker, now: UInt64
+        _ view: PeerView, rivals: [String: Rival], _ speaker: BGPSpeaker, isDrained: Bool = false, now: UInt64
     ) {
         let isSettled = note(view, now: now)
         isStale = leaderlessSince.map { now - $0 > UInt64(speaker.leaderless) * 1_000_000 } ?? false
@@ -92,6 +94,14 @@ package struct AnnouncementPolicy: Sendable {
             reason = Self.reasonWithoutTunnels(view, rivals)
         }
         if reason == nil, isStale { reason = Self.reasonWithoutLeader(view, rivals) }
+        if reason == nil, isDrained {
+            let successors = Self.names(rivals, view) { rival, peer in
+                !rival.isDrained && peer.tunnel == .up && peer.standing.map(rival.works) == true
+            }
+            let isAsking = rivals.keys.contains { view.peers[$0]?.contact == .pending }
+            if successors.isEmpty, isAsking, stance == .starting { return }
+            if !successors.isEmpty { reason = Reason(lack: .permission, rivals: successors, isConfirmed: true) }
+        }
         let isInDoubt = view.isUndecided || !view.isIsolated && !isSettled
         if reason == nil, isInDoubt, !rivals.isEmpty { reason = stance.reason }
         doubtSince = reason?.isConfirmed == false ? doubtSince ?? now : nil
@@ -151,5 +161,5 @@ package struct AnnouncementPolicy: Sendable {
 }
 
 extension AnnouncementPolicy.Rival {
-    fileprivate func works(_ standing: Standing) -> Bool { !uplinks.isDisjoint(with: standing.uplinks) }
+    func works(_ standing: Standing) -> Bool { !uplinks.isDisjoint(with: standing.uplinks) }
 }

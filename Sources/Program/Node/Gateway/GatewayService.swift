@@ -41,9 +41,9 @@ final class GatewayService: NodeService {
         var omissions = Omissions()
         /// See ``RouteAdvertisement/explanation``.
         var explanations: [PortPath: String] = [:]
-        /// Uplinks without an established session, and when the daemons were asked. `nil` before the first time.
-        var sessionless: (uplinks: Set<PortPath>, since: ContinuousClock.Instant)?
-        var isAskingSessions = false
+        var sessions = SessionWatch()
+        /// Whether this host's routes are marked as stale, so that other hosts prefer their own.
+        var isDrained = false
         /// Uplinks of this host without a daemon: their interface is missing, or they are disabled.
         var idle: Set<PortPath> = []
         /// Uplinks of unreachable hosts, and the number of consecutive checks that found them so.
@@ -54,8 +54,6 @@ final class GatewayService: NodeService {
     private let running = Mutex(Running())
 
     private static let outdated = Trigger("uplinks")
-    /// Time for which the known state of sessions counts.
-    private static let sessionsLifetime = Duration.seconds(5)
     /// Route changes that are replicated in one step, at most.
     private static let routesAtOnce = 256
 
@@ -94,6 +92,7 @@ final class GatewayService: NodeService {
                 for path in running.withLock({ $0.idle }) { withdrawRoutes(of: path) }
                 renewRoutesAfterPartition()
             }.with(initialDelay: .seconds(5)),
+            Controller("bgp-sessions", every: .seconds(1), thread: asker) { [self] _ in checkSessions() },
             Controller("lost-uplinks", every: .seconds(1), thread: worker) { [self] _ in markLostUplinks() },
         ]
     }
@@ -152,6 +151,7 @@ final class GatewayService: NodeService {
         for (path, plan) in wanted {
             if let daemon = running.withLock({ $0.daemons[path] }) { daemon.set(plan) } else { start(plan) }
         }
+        followDrain(topology)
         // New uplinks have no decision yet. A changed decision may need another plan.
         if assess() { follow() }
         announce(topology)
@@ -208,7 +208,23 @@ final class GatewayService: NodeService {
 
     // MARK: - Routes
 
-    private func report(_ changes: [(prefix: Prefix, route: UplinkRoute)], _ port: Wire.Tag) {
+    /// Stale routes are used only where there are no others.
+    private func followDrain(_ topology: Topology) {
+        let isDrained = topology.isDrained(agent.host)
+        let daemons = running.withLock { exchange(&$0.isDrained, with: isDrained) == isDrained ? [:] : $0.daemons }
+        for (path, daemon) in daemons {
+            if isDrained { markStale(path) } else { daemon.renewRoutes() }
+        }
+    }
+
+    private func markStale(_ path: PortPath) {
+        let port = Wire.Tag.port(path)
+        report(known(port).filter { $0.value != $0.value.stale }.map { ($0.key, $0.value.stale) }, port)
+    }
+
+    private func report(_ reported: [(prefix: Prefix, route: UplinkRoute)], _ port: Wire.Tag) {
+        let isDrained = replica.withState { $0.topology.isDrained(agent.host) }
+        let changes = reported.map { ($0, isDrained && !$1.gateways.isEmpty ? $1.stale : $1) }
         for start in stride(from: 0, to: changes.count, by: Self.routesAtOnce) {
             var newEntries = NewLogEntries()
             let now = monotonicNanoseconds()
@@ -248,16 +264,13 @@ final class GatewayService: NodeService {
             return running.lostChecks
         }
         // The second check, so that a short flap changes no route.
-        for (path, count) in checks where count == 2 {
-            let port = Wire.Tag.port(path)
-            report(known(port).filter { $0.value != $0.value.stale }.map { ($0.key, $0.value.stale) }, port)
-        }
+        for (path, count) in checks where count == 2 { markStale(path) }
     }
 
     /// Reports routes again that another gateway has marked as stale, although this host kept them.
     private func renewRoutesAfterPartition() {
         let daemons = running.withLock { running in
-            running.lastApart.map { .now - $0 < .seconds(60) } == true ? running.daemons : [:]
+            !running.isDrained && running.lastApart.map { .now - $0 < .seconds(60) } == true ? running.daemons : [:]
         }
         for (path, daemon) in daemons where known(.port(path)).values.contains(where: { $0 == $0.stale }) {
             daemon.renewRoutes()
@@ -285,7 +298,8 @@ final class GatewayService: NodeService {
                 guard let speaker = topology.routers[path.device]?.bgp else { continue }
                 var policy = before[path] ?? AnnouncementPolicy()
                 policy.update(
-                    view, rivals: AnnouncementPolicy.rivals(of: path, in: topology), speaker, now: now)
+                    view, rivals: AnnouncementPolicy.rivals(of: path, in: topology), speaker,
+                    isDrained: topology.isDrained(agent.host), now: now)
                 running.policies[path] = policy
             }
             return running.policies.contains { path, policy in
@@ -355,17 +369,13 @@ final class GatewayService: NodeService {
         }
     }
 
-    /// The answer to a node that considers stepping back for this host. It never waits for a daemon: sessions count as
-    /// established until the daemons have answered, and the node asks again soon.
+    /// The answer to a node that considers withdrawing its routes in favor of this host. It never waits for a daemon.
     private func standing(for node: NodeID) -> Standing {
         let name = replica.withState { $0.nodes[node]?.name }
         let uplinks = running.withLock { running in
-            if !running.isAskingSessions, !running.daemons.isEmpty {
-                running.isAskingSessions = (try? asker.offer { [self] in askSessions() }) != nil
-            }
-            let known = running.sessionless.flatMap { .now - $0.since < Self.sessionsLifetime ? $0.uplinks : nil }
-            return running.daemons.filter { path, daemon in
-                running.policies[path]?.stance == .announcing && daemon.hasCarrier && known?.contains(path) != true
+            running.daemons.filter { path, daemon in
+                running.policies[path]?.stance == .announcing && daemon.hasCarrier
+                    && !running.sessions.sessionless.contains("\(path)")
             }
         }
         return Standing(
@@ -374,19 +384,30 @@ final class GatewayService: NodeService {
             uplinks: Set(uplinks.keys.map(\.description)))
     }
 
-    private func askSessions() {
-        let sessionless = running.withLock { $0.daemons }.filter { _, daemon in
-            let status = daemon.status()
-            // The sessions of a snippet aren't known.
-            return !status.isRunning || !status.peers.isEmpty && !status.peers.contains { $0.state == "established" }
-        }
-        running.withLock { running in
-            running.sessionless = (Set(sessionless.keys), .now)
-            running.isAskingSessions = false
-        }
+    private func checkSessions() {
+        var statuses: [String: DaemonStatus] = [:]
+        for (path, daemon) in running.withLock({ $0.daemons }) { statuses["\(path)"] = daemon.status() }
+        statuses[UplinkAnswer.underlay] = underlay?.status()
+        replica.alarms.set(.bgp, running.withLock { $0.sessions.update(statuses, now: monotonicNanoseconds()) })
     }
 
     // MARK: - Reports
+
+    /// The uplinks that attract traffic.
+    var roles: [HostRoles.Role] {
+        let (topology, view) = (replica.state.topology, peers.view)
+        let active = running.withLock { running in
+            running.daemons.keys.filter { running.policies[$0]?.stance.reason?.isConfirmed != true }
+        }
+        return active.sorted().map { path in
+            // Rivals are asked about their sessions only once this host is drained.
+            let canMove = AnnouncementPolicy.rivals(of: path, in: topology).contains { name, rival in
+                !rival.isDrained && view.peers[name]?.tunnel == .up
+                    && view.peers[name]?.standing.map(rival.works) != false
+            }
+            return .init(kind: "uplink", name: "\(path)", canMove: canMove)
+        }
+    }
 
     /// Status of the uplinks of this host, of EVPN and of the underlay's routing.
     func daemons() async -> [String: DaemonStatus] {

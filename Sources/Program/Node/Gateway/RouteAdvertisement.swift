@@ -36,6 +36,7 @@ package struct RouteAdvertisement: Sendable, Equatable {
             alarm = reason.alarm(plan.path, isLastResort: false)
         }
         if let alarm { explanation = alarm.text }
+        if policy.stance.reason?.lack == .permission { alarm = nil }
     }
 
     /// Omitted prefixes that an explanation names, at most.

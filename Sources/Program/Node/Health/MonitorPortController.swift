@@ -79,7 +79,7 @@ struct MonitorPortController: NodeService, Reconciler {
 }
 
 extension PeerMonitor {
-    /// Hosts that can run checks: membership doesn't consider them dead, and their tunnels work.
+    /// Hosts that can run checks: membership doesn't consider them dead, and their tunnels work. Drained hosts come last.
     func healthCheckHosts(_ state: ClusterState, _ flowState: FlowStateService) -> Set<String>? {
         let view = view
         if view.isUndecided, !state.topology.pools.isEmpty { return nil }
@@ -94,6 +94,6 @@ extension PeerMonitor {
         }
         // A node without tunnels reaches no member on another host.
         let forwarding = present.filter { state.topology.hosts[$0]?.tunnelAddresses.isEmpty == false }
-        return forwarding.isEmpty ? present : forwarding
+        return [forwarding.filter { !state.topology.isDrained($0) }, forwarding].first { !$0.isEmpty } ?? present
     }
 }

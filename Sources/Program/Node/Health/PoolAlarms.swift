@@ -10,6 +10,7 @@ import Wire
 extension Agent {
     /// Further frontends without a server are only counted.
     private static let maxFrontendAlarms = 64
+    private static let maxNamedFrontends = 12
 
     /// Alarms about frontends that conflict, or have no server for new connections.
     ///
@@ -19,29 +20,42 @@ extension Agent {
         let failures = Failures(
             hosts: reach().dead, addresses: addresses(of: downPorts)
         )
-        var unserved: [String: Alarm] = [:]
+        // Each cause, with the names of the frontends that it affects. Subjects begin with the tenant that may see them.
+        var unserved: [Alarm: Set<String>] = [:]
         for frontend in stored.routers.values.flatMap(\.frontends) + stored.vips.values.flatMap(\.frontends)
         where stored.routers[frontend.device]?.isEnabled == true {
             if let workload = frontend.workload, downPorts.contains(where: { $0.path == workload }) {
-                unserved[frontend.name] = Alarm(
-                    .pool, about: frontend.name, "\(frontend.name) has no server: port \(workload) is down",
+                let alarm = Alarm(
+                    .pool, about: "\(workload)", "no server: port \(workload) is down",
                     remedy: "start the workload; see selvage describe port \(workload)")
+                unserved[alarm, default: []].insert(frontend.name)
             }
             for pool in frontend.pools.compactMap({ inForce.pools[$0] }) {
                 // A Service that is scaled to zero, or on its way there.
                 if frontend.origin != nil, pool.members.allSatisfy({ $0.state != .up }) { continue }
                 guard let (cause, remedy, hosts) = shortfall(of: pool, for: frontend, failures) else { continue }
-                let subject = "\(frontend.name) \(pool.path)"
-                unserved[subject] = Alarm(
-                    .pool, about: subject, "\(frontend.name) has no member: in pool \(pool.path), \(cause)",
+                let alarm = Alarm(
+                    .pool, about: "\(pool.path)", "no member: in pool \(pool.path), \(cause)",
                     remedy: "\(remedy); see selvage member \(pool.path)", downHosts: hosts)
+                unserved[alarm, default: []].insert(frontend.name)
             }
         }
-        var alarms = unserved.sorted { $0.key < $1.key }.prefix(Self.maxFrontendAlarms).map(\.value)
+        var alarms = unserved.sorted { ($0.key.subject, $0.key.cause) < ($1.key.subject, $1.key.cause) }
+            .prefix(Self.maxFrontendAlarms).map { alarm, names in
+                var alarm = alarm
+                let sorted = names.sorted()
+                alarm.cause = "\(sorted[0]) has \(alarm.cause)"
+                if names.count > 1 {
+                    let others = sorted.dropFirst().prefix(Self.maxNamedFrontends)
+                    let more = names.count - 1 - others.count
+                    alarm.cause += " (also \(others.joined(separator: ", "))\(more > 0 ? " and \(more) more" : ""))"
+                }
+                return alarm
+            }
         if unserved.count > alarms.count {
             alarms.append(
                 Alarm(
-                    .pool, about: "more", "\(unserved.count - alarms.count) more frontends have no member",
+                    .pool, about: "more", "\(unserved.count - alarms.count) more pools and workloads serve no frontend",
                     remedy: "see selvage get vips"))
         }
         let conflicts = Set(stored.frontendConflicts().map { $0.description() }).sorted()

@@ -43,7 +43,11 @@ final class PortHealthService: NodeService {
     }
 
     var controllers: [Controller] {
-        [Controller("port-health", on: [.linksChanged], every: .seconds(1), thread: hostThread) { [self] _ in look() }]
+        [
+            Controller("port-health", on: [.linksChanged, .tunnelsChanged], every: .seconds(1), thread: hostThread) {
+                [self] _ in look()
+            }
+        ]
     }
 
     /// Segment ports that a host closes when it stops.
@@ -54,15 +58,6 @@ final class PortHealthService: NodeService {
             guard case .exterior(host, _)? = topology.ports[path]?.attachment else { return false }
             // Keep the only working port of a segment open: the kernel datapath goes on forwarding there.
             return carrying[path].map { $0.count > 1 } ?? true
-        }
-    }
-
-    /// Starts segment ports as down, as an orderly stop leaves them. After a crash, the stored state doesn't say that another
-    /// port has taken over. The port would announce the routers' MACs, and then stand by while switches send to it.
-    func start() {
-        let standby = Self.leaving(agent.topology, host: agent.host, carrying: agent.carryingPorts())
-        watched.withLock { watched in
-            for path in standby.sorted() { note(path, isUp: false, &watched.reports, isLogged: false) }
         }
     }
 
@@ -113,6 +108,11 @@ final class PortHealthService: NodeService {
             for (path, interface) in local.sorted(by: { $0.key < $1.key }) {
                 var problem = PortHealthService.problem(interface, flags[interface])
                 if problem == nil, topology.ports.shared.contains(path) { problem = agent.problem(of: path) }
+                if problem == nil, standsBy(path, topology) {
+                    note(path, isUp: false, &watched.reports)
+                    watched.readiness.noteFailure(of: path)
+                    continue
+                }
                 if problem == nil, !isReady(path, &watched.readiness) { continue }
                 note(path, isUp: problem == nil, &watched.reports)
                 if problem != nil { watched.readiness.noteFailure(of: path) }
@@ -122,6 +122,13 @@ final class PortHealthService: NodeService {
                 .services, trouble.map { Alarm(.services, $0, remedy: "check that interface and its cable") })
             noteLost(topology, &watched.reports)
         }
+    }
+
+    /// Whether this host is drained, and another port can carry the segment.
+    private func standsBy(_ path: PortPath, _ topology: Topology) -> Bool {
+        guard topology.isDrained(agent.host), topology.ports.shared.contains(path) else { return false }
+        return agent.carryingPorts()[path].map { topology.hasSuccessor(among: $0, for: agent.host) }
+            ?? agent.isCarried(segmentOf: path)
     }
 
     /// Reports the workloads of tenants that publish ports or have pools. A stopped workload is no trouble in itself.
@@ -200,5 +207,12 @@ final class PortHealthService: NodeService {
         let what = agent.topology.ports.shared.contains(path) ? "L2 gateway" : "service"
         Log.health.log(
             level: isUp ? .info : .warning, "\(what) port is \(isUp ? "up" : "down")", metadata: path.logFields())
+    }
+}
+
+extension Topology {
+    /// Whether one of some ports is on another host that isn't drained.
+    func hasSuccessor(among paths: Set<PortPath>, for host: String) -> Bool {
+        paths.contains { ports[$0]?.host != host && !isDrained(ports[$0]?.host) }
     }
 }

@@ -35,6 +35,11 @@ package struct LeasePlan: Sendable {
         [TranslationPorts.reserveBlocks, 1].first { free > 2 * hosts * $0 } ?? 0
     }
 
+    /// Number of blocks to add to a host's reserve. A quarter of the pool stays free for hosts that need more.
+    package static func topUp(held: Int, reserve: Int, free: Int, of total: Int) -> Int {
+        held == 0 ? 0 : max(0, min(reserve - held, free - total / 4))
+    }
+
     /// The highest free windows, because single blocks are granted from the bottom.
     package static func windowsToLease(among windows: [UInt16], leased: [UInt32]) -> [UInt16] {
         let taken = Set(leased)

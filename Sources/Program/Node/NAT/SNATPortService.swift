@@ -24,6 +24,7 @@ final class SNATPortService: NodeService {
     private static let pause = Duration.milliseconds(500)
     /// Pools that the alarm names, at most.
     private static let named = 3
+    private static let reservesAtOnce = 128
 
     init(replica: Replica, agent: Agent, hostThread: SerialThread) {
         (self.replica, self.agent, self.hostThread) = (replica, agent, hostThread)
@@ -43,6 +44,7 @@ final class SNATPortService: NodeService {
                 for (pool, windows) in try await hostThread.run({ [agent] in agent.takeWindowDemand() }) {
                     await leaseWindows(of: pool, among: windows)
                 }
+                if demands.contains(where: { !$0.isNeeded }) { try await fillReserves() }
             }.with(stallTimeout: .seconds(3600)),
             Controller("snat-release", every: Self.idleRounds, returnIdle).with(
                 stallTimeout: .seconds(3600), initialDelay: Self.idleRounds),
@@ -95,6 +97,26 @@ final class SNATPortService: NodeService {
             agent.notePortsMissing(demand, mayAskAgain: true)
             pass.deadline = pass.now
         }
+    }
+
+    /// Leases this host's share of each address, so that SNAT carries on without a quorum.
+    private func fillReserves() async throws {
+        guard replica.agreement.leader != nil else { return }
+        let reserves = try await hostThread.run { [agent] in agent.portReserves() }
+        let state = replica.state
+        let missing = reserves.compactMap { reserve -> Agent.PortDemand? in
+            var demand = reserve
+            let held = state.leases[reserve.pool]?.first { $0.owner == replica.id }?.blocks.count ?? 0
+            let free = free(reserve.pool, reserve.blocks, state)
+            demand.count = UInt32(
+                LeasePlan.topUp(held: held, reserve: Int(reserve.count), free: free, of: reserve.blocks.count))
+            return demand.count > 0 ? demand : nil
+        }.prefix(Self.reservesAtOnce)
+        if missing.isEmpty { return }
+        let outcome = await replica.write(
+            missing.map { .lease(pool: $0.pool, blocks: $0.blocks, count: $0.count, replica.id) })
+        guard case .done = outcome else { return }
+        for demand in missing { noteGrant(of: demand.pool, after: state) }
     }
 
     private func noteGrant(of pool: String, after state: ClusterState) {
@@ -167,5 +189,6 @@ final class SNATPortService: NodeService {
         // A pool without leases can't be exhausted: clear its alarm.
         let held = Set(replica.state.leases.keys)
         for pool in exhausted.withLock({ $0 }) where !held.contains(pool) { note(pool, isExhausted: false) }
+        try await fillReserves()
     }
 }

@@ -9,7 +9,7 @@ import Synchronization
 import Topology
 
 /// Keeps the node's ``PeerView`` current, for uplinks and health checks. Other nodes are asked only while a tunnel
-/// isn't up or there is no leader.
+/// isn't up, there is no leader, or this host is drained.
 final class PeerMonitor: NodeService {
     let replica: Replica
     let agent: Agent
@@ -112,7 +112,7 @@ final class PeerMonitor: NodeService {
     /// The nodes to ask, with their names.
     private func due(_ now: PeerView, _ state: ClusterState) -> [NodeID: String] {
         if state.topology.ports.uplinks.isEmpty, state.topology.pools.isEmpty { return [:] }
-        let asksAll = now.isIsolated || !now.hasLeader
+        let asksAll = now.isIsolated || !now.hasLeader || state.topology.isDrained(agent.host)
         var asked: [NodeID: String] = [:]
         for node in state.nodes.values {
             guard let tunnel = now.peers[node.name]?.tunnel else { continue }

@@ -1,22 +1,24 @@
 // SPDX-License-Identifier: Apache-2.0
 
 /// Decides when a host loses its announced addresses. Times are monotonic nanoseconds.
-struct VIPLiveness {
+package struct VIPLiveness {
     /// The time that a node may take to restart. Its host keeps forwarding open connections meanwhile.
     static let restartGrace: UInt64 = 10_000_000_000
     private static let silenceGrace: UInt64 = 1_000_000_000
 
-    private(set) var lost: Set<String> = []
+    package private(set) var lost: Set<String> = []
     /// Whether this host has no working tunnel, although others have.
     private(set) var lacksTunnels = false
     private var absences: [String: (since: UInt64, isRestart: Bool)] = [:]
     private var isolatedSince: UInt64?
 
-    mutating func update(_ view: PeerView, now: UInt64) {
+    package init() {}
+
+    package mutating func update(_ view: PeerView, now: UInt64) {
         let before = exchange(&absences, with: [:])
         for (name, peer) in view.peers where peer.isLost && (peer.contact == .stopped || peer.contact == .silent) {
-            let isRestart = before[name]?.isRestart == true || peer.contact == .stopped || peer.tunnel == .unknown
-            absences[name] = (before[name]?.since ?? now, isRestart)
+            // Only a running host refuses connections, so the grace for a restart ends when the host goes silent.
+            absences[name] = (before[name]?.since ?? now, isRestart: peer.contact == .stopped)
         }
         lost = Set(
             absences.filter {
@@ -27,7 +29,7 @@ struct VIPLiveness {
         lacksTunnels = now - (isolatedSince ?? now) >= Self.restartGrace
     }
 
-    /// A learner holds no elections, so it remembers a leader that is gone.
+    /// Raft takes a while to forget a leader that is gone.
     func mayLackMajority(_ view: PeerView, leader: String?) -> Bool {
         guard let leader, !lost.contains(leader) else { return true }
         let voters = view.names(where: \.isVoter)

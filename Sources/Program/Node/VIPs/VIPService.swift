@@ -1,11 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 import Agent
+import Answers
 import Consensus
 import Controllers
 import Gateway
 import HostSide
 import HostStack
 import Linux
+import Log
 import Netlink
 import Store
 import Synchronization
@@ -36,6 +38,7 @@ final class VIPService: NodeService {
     /// The time that a starting node waits for the others' claims before it resumes its announcements.
     private static let startNanoseconds: UInt64 = 1_000_000_000
     private static let period = Duration.milliseconds(200)
+    private static let handOverTimeout = Duration.seconds(3)
     private static let passesPerRetry: UInt64 = 10
 
     private let replica: Replica
@@ -50,6 +53,9 @@ final class VIPService: NodeService {
     private let earlierDaemon: Mutex<Descriptor?>
     /// The last election's claims by host.
     private let announcements = Mutex<[String: [IPAddress: VIPClaim]]>([:])
+    /// The addresses that this host announces, and whether another host would take each from a drained one.
+    private let announced = Mutex<[IPAddress: Bool]>([:])
+    private let isShuttingDown = Atomic(false)
 
     init(
         replica: Replica, agent: Agent, rpc: PeerClient, peers: PeerMonitor, host: HostService,
@@ -83,7 +89,25 @@ final class VIPService: NodeService {
         router.handle(PeerCalls.vipClaims) { [exchange] message, node in exchange.receive(message, from: node) }
     }
 
+    /// A node that restarts keeps its addresses. One whose host shuts down waits until other hosts announce them.
+    func handOver() async {
+        guard announced.withLock({ $0.values.contains(true) }),
+            (try? await worker.withLock({ $0 })?.run { HostTool.isSystemStopping() }) == true
+        else { return }
+        Log.gateway.info("the system is shutting down: handing VIPs over to other hosts")
+        isShuttingDown.store(true, ordering: .relaxed)
+        let deadline = ContinuousClock.now + Self.handOverTimeout
+        while announced.withLock({ $0.values.contains(true) }), .now < deadline {
+            try? await Task.sleep(for: .milliseconds(50))
+        }
+    }
+
+    var roles: [HostRoles.Role] {
+        announced.withLock { $0 }.sorted { $0.key < $1.key }.map { .init(kind: "vip", name: "\($0)", canMove: $1) }
+    }
+
     func stop() {
+        announced.withLock { $0 = [:] }
         worker.withLock { $0.take() }?.finish()
         progress.withLock { $0.take() }?.announcer.stop()
     }
@@ -175,6 +199,9 @@ final class VIPService: NodeService {
         progress.hasDecided = true
         let claims = exchange.claims
         progress.input.ranks = progress.liveness.lacksTunnels ? [:] : progress.candidacy.ranks
+        if agent.topology.isDrained(agent.host) || isShuttingDown.load(ordering: .relaxed) {
+            progress.input.ranks = progress.input.ranks.mapValues(VIPClaim.drained)
+        }
         progress.input.others = live.reduce(into: [:]) { $0[$1.name] = claims[$1.id] }
         progress.input.isIncomplete =
             progress.input.others.count < live.count && now - progress.started < VIPLiveness.restartGrace
@@ -192,7 +219,17 @@ final class VIPService: NodeService {
                 progress.announcer.announceOnLAN(
                     progress.election, links: progress.candidacy.links, renewsAll: hasReturned)
                 + progress.announcer.announce(progress.election.routed, by: progress.candidacy.bgp)
+            noteAnnounced(progress)
         }
         return exchange.synchronize(with: ids)
+    }
+
+    private func noteAnnounced(_ progress: Progress) {
+        var canMove: [IPAddress: Bool] = [:]
+        for address in progress.election.held.union(progress.election.routed) {
+            let own = VIPClaim.drained(progress.input.ranks[address] ?? 0)
+            canMove[address] = progress.input.others.values.contains { $0[address]?.rank ?? 0 > own }
+        }
+        announced.withLock { $0 = canMove }
     }
 }

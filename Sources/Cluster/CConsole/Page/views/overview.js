@@ -75,7 +75,7 @@ function hosts({ nodes, leader, failureTolerance }, answers) {
         const details = host ? [tunnels(host), number(host.ports), host.datapath] : ["?", "?", "?"];
         return [
             node.name,
-            host ? state("up") : state("down", "not responding"),
+            host ? state(host.isDrained ? "drained" : "up") : state("down", "not responding"),
             node.isLeader ? "leader" : node.role,
             ...details,
             node.version,

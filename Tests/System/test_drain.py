@@ -1,0 +1,209 @@
+"""`selvage drain` and a system shutdown move a host's roles, so that its reboot costs no request."""
+
+import json
+import socket
+import subprocess
+import threading
+import time
+from contextlib import contextmanager
+from pathlib import Path
+
+import psutil
+import pytest
+from cluster import SLOWNESS, Refused
+from gateway_site import PORT, GatewaySite
+from harness.waiting import wait_until
+from lan import answers, ask, say, socket_at
+from pytest import mark
+from shop import VM, both, subnets
+
+pytestmark = mark.cluster
+LAN_VIP = "192.0.2.100"
+
+
+def drain(lan, host, *options):
+    """Returns the outcome, whose verdict must match the exit status."""
+    done = subprocess.run([lan.binary, "drain", host, "--json", *options, "--socket", lan.socket(host)], capture_output=True, text=True)
+    assert done.stdout, done.stderr
+    outcome = json.loads(done.stdout)
+    assert done.returncode == (0 if outcome["isSafeToStop"] else 1)
+    return outcome
+
+
+def kinds(roles):
+    return {role["kind"] for role in roles}
+
+
+def publish_on_lan(lan, members, hosts):
+    vip = {"router": "gw", "address": LAN_VIP, "port": PORT, "pool": "www", "publish": True, "announce": True, "hosts": hosts}
+    lan.apply({"tenants": {"web": {
+        "securityGroups": {"web": {"in": both(port=PORT)}},
+        "pools": {"www": {"members": [vm.addresses[4] for vm in members], "monitor": {"type": "tcp", "port": PORT}}},
+        "bridges": {"b3": {"subnet": subnets(3), "ports": {vm.name: vm.port for vm in members}}},
+        "routers": {"gw": {"links": ["b3"], "outside": "hosts", "publish": [{"port": 80, "pool": "www", "target": PORT}]}},
+        "vips": {"lan": vip},
+    }}})
+
+
+def await_announcer(lan, host):
+    def announcers():
+        return json.loads(lan.ask(host, "describe", "vip", "web/lan", "--stale", "-o", "json"))["announcedBy"]
+
+    wait_until(lambda: announcers() == {LAN_VIP: [host]}, f"the VIP's announcement by {host}", 30 * SLOWNESS, pause=0.1)
+
+
+def serve_on_lan(lan, members):
+    """n1 announces the VIP, and any host may."""
+    publish_on_lan(lan, members, ["n1"])
+    await_announcer(lan, "n1")
+    publish_on_lan(lan, members, list(lan.processes))
+    answers("member", lan.far, LAN_VIP, PORT)
+
+
+@contextmanager
+def steady_clients(paths):
+    """Keeps a connection open on each path, and opens new ones ten times a second. None may fail."""
+    failures, is_done = [], threading.Event()
+
+    def use(name, place, address, port):
+        def open_connection():
+            client = socket_at(place, socket.AF_INET, socket.SOCK_STREAM)
+            client.settimeout(5 * SLOWNESS)
+            client.connect((address, port))
+            return client
+
+        try:
+            with open_connection() as lasting:
+                while not is_done.wait(0.1):
+                    assert say(lasting), "the open connection was closed"
+                    with open_connection() as new:
+                        assert say(new), "a new connection was closed"
+        except (OSError, AssertionError) as error:
+            failures.append(f"{name} at {time.strftime('%X')}: {error!r}")
+
+    threads = [threading.Thread(target=use, args=(name, *path)) for name, path in paths.items()]
+    for thread in threads:
+        thread.start()
+    try:
+        yield
+    finally:
+        is_done.set()
+        for thread in threads:
+            thread.join()
+    assert not failures
+
+
+def power_down(lan, host):
+    """Stops a node, and then silences its host."""
+    node = psutil.Process(lan.processes[host].pid)
+    daemons = node.children(recursive=True)
+    node.terminate()
+    assert lan.processes.pop(host).wait(60 * SLOWNESS) == 0
+    subprocess.run(["ip", "link", "set", f"to-{host}", "down"], check=True)
+    for daemon in daemons:
+        if daemon.is_running():
+            daemon.kill()
+
+
+def reboot(lan, host):
+    power_down(lan, host)
+    witness = next(iter(lan.processes))
+    wait_until(lambda: f"{host}: its node isn't responding" in lan.ask(witness, "status"), f"the absence of {host}", 30 * SLOWNESS)
+    subprocess.run(["ip", "link", "set", f"to-{host}", "up"], check=True)
+    lan.start(host)
+
+
+def test_a_drain_moves_what_others_can_take(lan):
+    lan.build(3)
+    members = [VM(lan, f"member{n}", f"n{n}", 3, 10 + n, security="web") for n in (1, 3)]
+    serve_on_lan(lan, members)
+    lan.ask("n1", "cluster", "transfer", "n1")
+    wait_until(lambda: {"vip", "leadership"} <= kinds(drain(lan, "n1", "--dry-run")["moved"]), "a forecast of both moves", 20 * SLOWNESS)
+    assert "drained" not in lan.ask("n1", "status")
+
+    outcome = drain(lan, "n1")
+    assert {"vip", "leadership"} <= kinds(outcome["moved"])
+    assert (outcome["remaining"], outcome["workloads"], outcome["isSafeToStop"]) == ([], ["web/b3/member1"], False)
+    assert all(ask(lan.far, LAN_VIP, PORT).startswith("member3") for _ in range(8))
+    assert "drained: n1" in lan.ask("n2", "status", "--strict")
+
+    # Neither a manifest nor a restart ends the drain, and the last member keeps serving.
+    lan.apply({"hosts": {"n1": {}}, "tenants": {}})
+    lan.restart("n1")
+    assert "drained: n1" in lan.ask("n2", "status") and "drained" not in lan.ask("n2", "export")
+    publish_on_lan(lan, members[:1], ["n1"])
+    await_announcer(lan, "n1")
+    answers("member1", lan.far, LAN_VIP, PORT)
+    assert drain(lan, "n1")["remaining"] == [{"kind": "vip", "name": LAN_VIP, "canMove": False}]
+
+    publish_on_lan(lan, members, ["n1"])
+    lan.ask("n2", "undrain", "n1")
+    for member in members:
+        wait_until(lambda name=member.name: ask(lan.far, LAN_VIP, PORT).startswith(name), f"a reply of {member.name}", 20 * SLOWNESS)
+    with pytest.raises(Refused, match="n9"):
+        lan.ask("n1", "drain", "n9")
+
+
+@mark.long
+@mark.needs("bird")
+def test_hosts_reboot_in_turn_without_a_failed_request(lan):
+    site = GatewaySite(lan)
+    member = VM(lan, "member", "n3", 3, 11, security="web")
+    serve_on_lan(lan, [member])
+    workloads = {"shop/b1/server1": site.servers[0], "shop/b2/server2": site.servers[1], "web/b3/member": member}
+    moved = set()
+    with steady_clients({**site.paths, "LAN VIP": (lan.far, LAN_VIP, PORT)}):
+        for host, refuge in ("n1", "n2"), ("n2", "n3"), ("n3", "n1"):
+            outcome = drain(lan, host)
+            moved |= kinds(outcome["moved"])
+            assert not outcome["remaining"] and host not in site.next_hops()
+            for path in outcome["workloads"]:
+                workloads[path].migrate(lan, path, refuge)
+            assert drain(lan, host)["isSafeToStop"]
+            reboot(lan, host)
+            assert host not in site.next_hops()
+            lan.ask(host, "undrain", host)
+            wait_until(lambda: site.next_hops() == ("n1", "n2"), "routes through both gateways", 60 * SLOWNESS, pause=0.1)
+            wait_until(lambda host=host: lan.ask(host, "status", "--strict"), "a healthy cluster", 60 * SLOWNESS)
+    assert moved >= {"vip", "uplink", "segment"}
+
+
+@mark.long
+@mark.needs("bird")
+def test_the_last_gateway_keeps_its_roles(lan):
+    site = GatewaySite(lan)
+    with steady_clients(site.paths):
+        assert drain(lan, "n1")["remaining"] == []
+        outcome = drain(lan, "n2")
+        assert {(role["kind"], role["canMove"]) for role in outcome["remaining"]} == {("uplink", False), ("segment", False)}
+        assert "n2" in site.next_hops()
+
+
+@mark.long
+def test_a_system_shutdown_hands_vips_over_but_a_restart_keeps_them(lan):
+    lan.build(3)
+    state, wrapper = Path(lan.directory, "system-state"), Path(lan.directory, "with-systemd")
+    wrapper.write_text(f"""#!/bin/sh
+        exec unshare --mount sh -ec 'mount -t tmpfs none /run; mkdir -p /run/systemd/system; mount -t tmpfs none /usr/local/sbin
+            printf "#!/bin/sh\\ncat {state}\\n" >/usr/local/sbin/systemctl; chmod +x /usr/local/sbin/systemctl
+            exec "$@"' - {lan.binary} "$@"\n""")
+    wrapper.chmod(0o755)
+    state.write_text("running\n")
+
+    def restart_under_systemd():
+        binary, lan.binary = lan.binary, str(wrapper)
+        lan.restart("n1")
+        lan.binary = binary
+
+    restart_under_systemd()
+    serve_on_lan(lan, [VM(lan, "member", "n3", 3, 11, security="web")])
+    wait_until(lambda: "vip" in kinds(drain(lan, "n1", "--dry-run")["moved"]), "other candidates for the VIP", 20 * SLOWNESS)
+    restart_under_systemd()
+    wait_until(lambda: "vip" in kinds(drain(lan, "n1", "--dry-run")["moved"]), "the VIP's return", 20 * SLOWNESS)
+    assert "no longer announces" not in lan.log("n1")
+
+    state.write_text("stopping\n")
+    with steady_clients({"LAN VIP": (lan.far, LAN_VIP, PORT)}):
+        power_down(lan, "n1")
+        assert "no longer announces" in lan.log("n1")
+        assert ask(lan.far, LAN_VIP, PORT).startswith("member")
