@@ -276,10 +276,13 @@ struct Channel: Sendable {
         let isDue = now >= nextBeacon
         guard isDue || acknowledgeAt.map({ now >= $0 }) ?? false else { return }
         let isUnheard = acknowledged < next
-        effects.append(.frame(to: id, .heads(sent: next - 1, received: contiguous, asks: isUnheard && isDue)))
+        // A node that has just started sends no rows until it hears the peer, so it asks until it does.
+        let isNew = heard == nil
+        effects.append(
+            .frame(to: id, .heads(sent: next - 1, received: contiguous, asks: (isUnheard || isNew) && isDue)))
         acknowledgeAt = nil
         guard isDue else { return }
-        beaconPause = isUnheard && hears(now, options) ? min(beaconPause * 3, options.idle) : options.idle
+        beaconPause = isNew || isUnheard && hears(now, options) ? min(beaconPause * 3, options.idle) : options.idle
         nextBeacon = now &+ beaconPause
     }
 

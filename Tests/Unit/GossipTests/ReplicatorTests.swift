@@ -227,6 +227,18 @@ private struct Room {
         #expect(room.isEqual(room.nodes[0].rows), "seed \(SeededRandom.seed)")
     }
 
+    @Test func aStartingNodeSendsRowsSoonAlthoughItsFirstContactIsLost() {
+        var room = Room(count: 2, seed: SeededRandom.seed)
+        room.run(for: 20_000_000)
+        room.restart(1)
+        room.cuts = [[PeerID(1), PeerID(2)]]
+        room.run(for: 2_000_000)
+        room.cuts = []
+        room.write(1, key: 1, value: 7)
+        room.run(for: 30_000_000)
+        #expect(room.nodes[0].rows[PeerID(2)] == [1: 7], "seed \(SeededRandom.seed)")
+    }
+
     @Test func quietNodesSayLittle() {
         var room = Room(count: 8, seed: SeededRandom.seed)
         room.run(for: 2_000_000_000)
