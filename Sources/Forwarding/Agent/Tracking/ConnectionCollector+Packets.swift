@@ -101,10 +101,12 @@ extension ConnectionCollector {
 
     /// Ends a client's entry whose server has changed, or hands it to rows.
     func release(_ tuple: ConnectionTuple, in zone: UInt16, keepingConnection: Bool, now: UInt64) {
-        guard let entry = tracker.find(tuple, in: zone, now: now), entry.label.isClient, !entry.label.isReservation
+        guard var entry = tracker.find(tuple, in: zone, now: now), entry.label.isClient, !entry.label.isReservation
         else {
             return
         }
+        // The packet at hand may be the one that has ended the entry. Rows must translate it as the entry did.
+        if entry.phase.hasEnded { entry.phase = entry.phase == .closed ? .closing : .open }
         withBatch(now) { keepingConnection ? handOver(entry, &$0) : remove(entry, &$0) }
     }
 

@@ -280,7 +280,8 @@ extension PacketThread {
         guard let label, !label.isReservation else {
             return simulator.verdict.hasBorrowedRows && !isFresh ? .freshRecord : .nothing
         }
-        guard let record = state.liveRecord(of: query.tuple, sentBy: query.sender)?.value else {
+        guard let stored = state.liveRecord(of: query.tuple, sentBy: query.sender), case let record = stored.value
+        else {
             // The records of connections that accept any edge don't name this port.
             guard simulator.verdict.hasBorrowedRows else { return .record }
             return isFresh ? .nothing : .freshRecord
@@ -290,7 +291,10 @@ extension PacketThread {
             record.hasNamedEdge && label.edge != nil && simulator.verdict.edit == nil
             && !simulator.verdict.outputs.isEmpty
         // Unlike the reservation of a request that has collided, that of a hand-over is always answered.
-        let isHandedOver = record.label.isReservation && record.phase != .unanswered
+        // If its rows no longer translate, the record has outlived its connection.
+        let isHandedOver =
+            record.label.isReservation && record.phase != .unanswered
+            && (record.delivered == stored.key.tuple || simulator.verdict.edit != nil)
         if !isHandedOver, !isPlain, record.claimant != label.claimant {
             // An owner that has missed its connection's end keeps the record alive.
             guard let rival = state.rivalRecord(of: query.tuple, sentBy: query.sender),
