@@ -139,7 +139,8 @@ let forwardingLayer: [Target] = [
     target(
         "Forwarding/Agent",
         [
-            "CLinux", "Datapath", "Fabric", "FlowState", "FlowTables", "Gossip", "HostStack", "Linux", "Log", "Netlink",
+            "CLinux", "Datapath", "Fabric", "FlowState", "FlowTables", "Gossip", "HostStack", "Linux", "Log",
+            "Machines", "Netlink",
             "Simulation", "Topology", "Wire", deques,
         ]),
     target("Forwarding/Names", ["Linux", "Netlink", "Simulation", "Topology", "Wire", deques, nioCore, nioPosix]),
@@ -156,7 +157,10 @@ let clusterLayer: [Target] = [
     target("Cluster/Consensus", ["Wire"]),
     target(
         "Cluster/Store",
-        ["Consensus", "Fields", "Linux", "Log", "SQLite", "TLS", "Topology", "Wire", hashTrees, nioCore, nioPosix],
+        [
+            "Consensus", "Fields", "Linux", "Log", "Machines", "SQLite", "TLS", "Topology", "Wire", hashTrees, nioCore,
+            nioPosix,
+        ],
         compact),
     target("Cluster/Controllers", ["Linux", "Log", "Store"], compact),
     target("Cluster/Diagnosis", ["Fields", "Wire"], small),
@@ -176,7 +180,8 @@ let clusterLayer: [Target] = [
     target(
         "Cluster/Endpoints",
         [
-            "Answers", "Fields", "HTTP", "Linux", "Log", "Machines", "Manifest", "Reachability", "Store", "TLS",
+            "Answers", "Consensus", "Fields", "HTTP", "Linux", "Log", "Machines", "Manifest", "Reachability", "Store",
+            "TLS",
             "Topology", "Wire", nioCore, nioHTTP,
         ], compact),
     target(
@@ -207,7 +212,7 @@ let integrationsLayer: [Target] = [
         "Integrations/Docker",
         [
             "API", "Answers", "Client", "Endpoints", "Fields", "HTTP", "HostStack", "Linux", "Machines", "Netlink",
-            "Runtimes", "Store", "Topology", "Wire", nioHTTP,
+            "Runtimes", "Store", "TLS", "Topology", "Wire", nioCore, nioHTTP, nioPosix,
         ], small),
     target(
         "Integrations/Hypervisors", ["Client", "Fields", "HostStack", "Linux", "Machines", "Topology", "Wire"], small),
@@ -258,7 +263,8 @@ let programLayer: [Target] = [
     .executableTarget(
         name: "selvage",
         dependencies: [
-            "Answers", "Command", "Datapath", "Founding", "Gateway", "Installer", "Linux", "Log", "Manifest", "Node",
+            "Answers", "Command", "Datapath", "Docker", "Founding", "Gateway", "Installer", "Linux", "Log", "Manifest",
+            "Node",
             "KubernetesLifecycle", "Runtimes", "Store", argumentParser,
         ],
         path: "Sources/Program/selvage", swiftSettings: small, linkerSettings: alone + crashReports),
@@ -266,7 +272,11 @@ let programLayer: [Target] = [
 
 let unitTests: [Target] = [
     tests(
-        "Agent", ["Datapath", "Fabric", "FlowState", "FlowTables", "Gossip", "Linux", "Simulation", "Topology", "Wire"]),
+        "Agent",
+        [
+            "Datapath", "Fabric", "FlowState", "FlowTables", "Gossip", "Linux", "Machines", "Simulation", "Topology",
+            "Wire",
+        ]),
     tests("Client", [nioCore, nioEmbedded, nioHTTP, nioPosix]),
     tests(
         "Command",

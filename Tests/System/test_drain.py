@@ -6,6 +6,7 @@ import subprocess
 import threading
 import time
 from contextlib import contextmanager
+from itertools import pairwise
 from pathlib import Path
 
 import psutil
@@ -13,12 +14,13 @@ import pytest
 from cluster import SLOWNESS, Refused
 from gateway_site import PORT, GatewaySite
 from harness.waiting import wait_until
-from lan import answers, ask, say, socket_at
+from lan import answers, ask, say, serve, socket_at
 from pytest import mark
 from shop import VM, both, subnets
+from timing import bound
 
 pytestmark = mark.cluster
-LAN_VIP = "192.0.2.100"
+LAN_VIP, VRRP_VIP = "192.0.2.100", "192.0.2.101"
 
 
 def drain(lan, host, *options):
@@ -179,9 +181,8 @@ def test_the_last_gateway_keeps_its_roles(lan):
         assert "n2" in site.next_hops()
 
 
-@mark.long
-def test_a_system_shutdown_hands_vips_over_but_a_restart_keeps_them(lan):
-    lan.build(3)
+def fake_systemd(lan):
+    """Returns the file with the system's state, and a function that restarts n1 below that systemd."""
     state, wrapper = Path(lan.directory, "system-state"), Path(lan.directory, "with-systemd")
     wrapper.write_text(f"""#!/bin/sh
         exec unshare --mount sh -ec 'mount -t tmpfs none /run; mkdir -p /run/systemd/system; mount -t tmpfs none /usr/local/sbin
@@ -190,11 +191,18 @@ def test_a_system_shutdown_hands_vips_over_but_a_restart_keeps_them(lan):
     wrapper.chmod(0o755)
     state.write_text("running\n")
 
-    def restart_under_systemd():
+    def restart():
         binary, lan.binary = lan.binary, str(wrapper)
         lan.restart("n1")
         lan.binary = binary
 
+    return state, restart
+
+
+@mark.long
+def test_a_system_shutdown_hands_vips_over_but_a_restart_keeps_them(lan):
+    lan.build(3)
+    state, restart_under_systemd = fake_systemd(lan)
     restart_under_systemd()
     serve_on_lan(lan, [VM(lan, "member", "n3", 3, 11, security="web")])
     wait_until(lambda: "vip" in kinds(drain(lan, "n1", "--dry-run")["moved"]), "other candidates for the VIP", 20 * SLOWNESS)
@@ -207,3 +215,58 @@ def test_a_system_shutdown_hands_vips_over_but_a_restart_keeps_them(lan):
         power_down(lan, "n1")
         assert "no longer announces" in lan.log("n1")
         assert ask(lan.far, LAN_VIP, PORT).startswith("member")
+
+
+@contextmanager
+def longest_silence(place, address):
+    """Sends a request every 10 ms. Yields a list that ends up with the longest time between two replies, in seconds."""
+    result, replies, is_done = [], [time.monotonic()], threading.Event()
+
+    def probe():
+        while not is_done.wait(0.01):
+            with socket_at(place, socket.AF_INET, socket.SOCK_STREAM) as client:
+                client.settimeout(0.05)
+                if client.connect_ex((address, PORT)) == 0:
+                    replies.append(time.monotonic())
+
+    thread = threading.Thread(target=probe)
+    thread.start()
+    try:
+        yield result
+        ended = time.monotonic()
+        wait_until(lambda: replies[-1] > ended + 1, "replies after the reboot", 30 * SLOWNESS)
+    finally:
+        is_done.set()
+        thread.join()
+    result.append(max(later - earlier for earlier, later in pairwise(replies)))
+
+
+@mark.long
+@mark.timing
+@mark.needs("keepalived")
+def test_a_reboot_moves_a_vip_no_slower_than_keepalived(lan, work):
+    lan.build(3)
+    state, restart_under_systemd = fake_systemd(lan)
+    restart_under_systemd()
+    serve_on_lan(lan, [VM(lan, "member", "n3", 3, 11, security="web")])
+    wait_until(lambda: "vip" in kinds(drain(lan, "n1", "--dry-run")["moved"]), "other candidates for the VIP", 20 * SLOWNESS)
+    daemons = {}
+    for host, priority in ("n1", 150), ("n2", 100):
+        serve(lan.places[host], host, PORT)
+        (work / f"{host}.conf").write_text(
+            f"vrrp_instance peer {{\n interface eth0\n virtual_router_id 7\n priority {priority}\n"
+            f" virtual_ipaddress {{\n {VRRP_VIP}/24\n }}\n}}\n")
+        files = ["-f", work / f"{host}.conf", "-p", work / f"{host}.pid", "-r", work / f"{host}.vrrp"]
+        daemons[host] = subprocess.Popen(lan.places[host].command("keepalived", "-n", "-P", *files))
+    try:
+        answers("n1", lan.far, VRRP_VIP, PORT)
+        state.write_text("stopping\n")
+        with longest_silence(lan.far, LAN_VIP) as ours, longest_silence(lan.far, VRRP_VIP) as theirs:
+            daemons["n1"].terminate()
+            power_down(lan, "n1")
+    finally:
+        for daemon in daemons.values():
+            daemon.terminate()
+            daemon.wait()
+    print(f"longest silence: Selvage {ours[0]:.2f} s, keepalived {theirs[0]:.2f} s")
+    assert ours[0] <= bound(theirs[0], 5 * SLOWNESS)

@@ -7,7 +7,7 @@ from pytest import mark
 
 # The scripts share the Debian installations in .build/roots, which they create on first use.
 pytestmark = [mark.alone, mark.needs("root", "systemd-nspawn", "mmdebstrap")]
-PROGRAMS = ["podman", "cri", "docker", "compose", "libvirt", "lxd", "hypervisors", "openstack", "instances", "terraform", "together", "firstday", "reboot"]
+PROGRAMS = ["podman", "cri", "docker", "compose", "libvirt", "lxd", "hypervisors", "openstack", "instances", "terraform", "together", "firstday", "reboot", "outage"]
 
 
 @mark.package

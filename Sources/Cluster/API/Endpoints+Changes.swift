@@ -174,7 +174,9 @@ struct ChangeEndpoints {
             plan.items.filter { $0.key.tenant == nil }.map {
                 ObjectChange(key: $0.key, before: state.topology[$0.key], after: $0.object)
             }, manifest.topology, call, state)
-        notes += manifest.topology.warnings(of: tenants)
+        var wanted = manifest.topology
+        wanted.leases = state.topology.leases
+        notes += wanted.warnings(of: tenants)
         if manifest.lab != nil {
             notes.append(
                 """

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Agent
 import Answers
 import Endpoints
 import Fields
@@ -237,7 +238,8 @@ struct ClusterEndpoints {
             let state = try await node.state(for: call)
             return Reply(
                 status: 200, type: "application/octet-stream",
-                body: .bytes(ByteBuffer(bytes: SnapshotFile.backup(of: state))))
+                body: .bytes(
+                    ByteBuffer(bytes: SnapshotFile.backup(of: state, leases: node.reports.agent.state.savedLeases))))
         }
     }
 }

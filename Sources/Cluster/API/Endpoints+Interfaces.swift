@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Agent
 import Datapath
 import Endpoints
 import Fields
@@ -33,7 +34,8 @@ struct InterfaceEndpoints {
             answers: [.init(status: 200, text: "Sorted by port.", schema: .array(Self.settings))],
             problems: [503]
         ) { [node] call in
-            let topology = try await node.state(for: call).topology
+            _ = try await node.state(for: call)
+            let topology = node.replica.localState.topology
             return .json(
                 Value.array(
                     topology.ports(on: node.name).map { GuestSettings(of: $0, on: node.name, in: topology).value(.api) }
@@ -53,22 +55,29 @@ struct InterfaceEndpoints {
             let place = try place(call)
             let request = try InterfaceRequest(checking: call.json, as: place.interface).fitted(
                 toFormat: node.replica.state.format)
-            if request.keep == 0 {
-                try await node.hostThread.run {
-                    _ = DroppedErrors.unlessGone("can't mark an interface, so its port will be garbage-collected") {
-                        try RouteNetlink().setAlias(place.interface, PortCollector.alias)
-                    }
-                }
-            }
-            let (old, port) = try await node.edit(for: call) {
+            ConnectingInterfaces.begin(place.interface)
+            defer { ConnectingInterfaces.end(place.interface) }
+            let (old, port) = try await node.editLocalPorts(for: call) {
                 ($0.base.port(at: place), try $0.connect(place, request, isPresent: node.isPresent))
             }
+            // Only now, because until then the name may have had the port of an earlier guest.
+            if request.keep == 0 { try await mark(place.interface) }
             let leg = old?.owner == HostLeg.owner && old?.path == port.path ? old : nil
             var settings = try await node.settle(port, replacing: leg)
             // Plugins of version 0.3.0 name no container, and refuse fields that they don't know.
             settings.hasWayOut =
-                request.container != nil && node.replica.state.topology.outsideRouter(of: port.path.device) != nil
+                request.container != nil && node.replica.localState.topology.outsideRouter(of: port.path.device) != nil
             return .json(settings.value(.api))
+        }
+    }
+
+    /// See ``PortCollector/alias``.
+    private func mark(_ interface: String) async throws {
+        try await node.hostThread.run { [agent = node.reports.agent] in
+            _ = DroppedErrors.unlessGone("can't mark an interface, so its port will be garbage-collected") {
+                try RouteNetlink().setAlias(interface, PortCollector.alias)
+            }
+            agent.retryBindings()
         }
     }
 
@@ -79,7 +88,7 @@ struct InterfaceEndpoints {
             answers: [.init(status: 200, text: "Empty if a gateway may lead anywhere.", schema: .array(.string()))],
             problems: [422]
         ) { [node] call in
-            let topology = node.replica.state.topology
+            let topology = node.replica.localState.topology
             let networks = topology.port(at: try place(call)).map {
                 topology.networks(
                     behind: GuestSettings(of: $0, on: node.name, in: topology).gateways, of: $0.path.device)
@@ -97,7 +106,7 @@ struct InterfaceEndpoints {
             answers: [.init(status: 204, text: "The interface has no port.")], problems: [409, 422, 503]
         ) { [node] call in
             let place = try place(call)
-            if let port = try await node.edit(for: call, { $0.release(place) }), port.concernsHost {
+            if let port = try await node.editLocalPorts(for: call, { $0.release(place) }), port.concernsHost {
                 // The port is gone in any case. The node retries, and reports what fails.
                 try? await node.updateHost(for: nil)
             }
@@ -107,11 +116,22 @@ struct InterfaceEndpoints {
 }
 
 extension NodeInterface {
+    /// Writes what a planner derives for the workloads of this host. Without quorum, it can only reattach them.
+    @discardableResult
+    package func editLocalPorts<Result>(for call: Call?, _ plan: (inout TopologyEdit) throws -> Result) async throws
+        -> Result
+    {
+        try await replica.editLocalPorts(by: call?.caller.author, vet: problems, isPresent: isPresent) { edit in
+            try call?.confirmCaller()
+            return try plan(&edit)
+        }
+    }
+
     /// Waits until a port that was just connected on this host carries traffic. Releases it if it can't.
     ///
     /// - Parameter old: the port as it worked before. It comes back in place of the release.
     package func settle(_ port: Port, replacing old: Port? = nil) async throws -> GuestSettings {
-        let topology = replica.state.topology
+        let topology = replica.localState.topology
         let settings = GuestSettings(of: port, on: name, in: topology)
         do {
             // The log doesn't compare published ports. Of two machines that start together, the host refuses the later.
@@ -124,7 +144,7 @@ extension NodeInterface {
         } catch {
             let place = HostInterface(host: name, interface: settings.interface)
             do {
-                try await edit(for: nil) { edit in if let old { edit.put(old) } else { edit.release(place) } }
+                try await editLocalPorts(for: nil) { edit in if let old { edit.put(old) } else { edit.release(place) } }
             } catch { DroppedErrors.note("can't disconnect a port whose setup failed", error) }
             if port.concernsHost { try? await updateHost(for: nil) }
             throw error

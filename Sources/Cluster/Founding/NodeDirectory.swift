@@ -52,6 +52,8 @@ package struct NodeDirectory: Sendable {
     var authoritiesFile: String { path + "/authorities.pem" }
     package var stateKeysFile: String { path + "/flow-state.keys" }
     package var journalFile: String { path + "/flowstate.db" }
+    /// Exists from a restore until the node's journal has the leases.
+    package var restoredLeasesFile: String { path + "/restored-leases" }
     package var logFile: String { path + "/log.db" }
     package var stateFile: String { path + "/state.db" }
     package var snapshots: String { path + "/snapshots" }

@@ -154,6 +154,7 @@ extension Founding {
         try LogStore.create(
             path: directory.logFile, owner: new.identity, members: Members(voters: [new.identity.node]))
         try StateStore(path: directory.stateFile).overwrite(with: new.state)
+        try Files.replace(directory.restoredLeasesFile, try SnapshotFile.leases(in: snapshot))
         var kept = identity
         kept.cluster = new.identity.cluster
         try directory.write(kept)

@@ -36,6 +36,7 @@ package struct Alarm: Hashable, Sendable {
         case published
         case firewall
         case collector
+        case lostPort = "lost-port"
         case hostBridge = "host-bridge"
         case translatedSources = "translated-sources"
         // Packets.
@@ -54,6 +55,7 @@ package struct Alarm: Hashable, Sendable {
         case vxlan
         case evpn
         case ports
+        case duplicateAddress = "duplicate-address"
         case pool
         case vip
         case monitors
@@ -71,7 +73,7 @@ package struct Alarm: Hashable, Sendable {
         package var isClusterAlarm: Bool {
             switch self {
             case .leader, .reserve, .tunnels, .keys, .withdrawn, .segment, .pool, .published, .expectation, .trial,
-                .metadata, .hostBridge, .snapshot, .crash, .datapath, .capacity, .bgp:
+                .metadata, .hostBridge, .snapshot, .crash, .datapath, .capacity, .duplicateAddress, .bgp:
                 false
             default: true
             }

@@ -7,6 +7,8 @@ import Wire
 extension SnapshotFile {
     /// The id of the token that holds the real snapshot. Real tokens have hexadecimal ids.
     private static let wrapperToken = "snapshot"
+    /// The id of the token that holds the DHCP leases. Earlier versions ignore it.
+    private static let leasesToken = "leases"
     /// The name of a wrapper's cluster. It is too long for a certificate, so old commands refuse to restore a wrapper.
     /// Their `inspect` prints it.
     private static let wrapperName =
@@ -20,14 +22,25 @@ extension SnapshotFile {
     /// The commands of 0.2.0 and 0.3.0 decode every row before they save a file. So a state that they can't read is
     /// wrapped: it becomes a byte string in a small snapshot of the first format. Older states stay plain, because the
     /// previous version must be able to restore them.
-    package static func backup(of state: ClusterState) -> [UInt8] {
+    ///
+    /// - Parameter leases: the node's encoded DHCP leases, which the replicated log doesn't have.
+    package static func backup(of state: ClusterState, leases: [UInt8] = []) -> [UInt8] {
         guard state.format >= Transaction.callerFormat else { return encode(state) }
         var wrapper = ClusterState()
         wrapper.applied = LogPosition(term: 1, index: wrapperIndex)
         wrapper.cluster = ClusterRecord(id: state.cluster?.id ?? "", name: wrapperName)
         wrapper.topology.revision = state.topology.revision
         wrapper.tokens[wrapperToken] = JoinToken(id: wrapperToken, secretHash: encode(state), expires: 0, role: nil)
+        if !leases.isEmpty {
+            wrapper.tokens[leasesToken] = JoinToken(id: leasesToken, secretHash: leases, expires: 0, role: nil)
+        }
         return encode(wrapper)
+    }
+
+    /// The leases in a ``backup(of:leases:)``.
+    package static func leases(in bytes: [UInt8]) throws(StoreError) -> [UInt8] {
+        let outer = try decodeRows(bytes).state
+        return wrappedFile(in: outer) == nil ? [] : outer.tokens[leasesToken]?.secretHash ?? []
     }
 
     /// The snapshot inside a wrapper; `nil` if the state is a real one.

@@ -59,7 +59,7 @@ package enum SnapshotFile {
         return ByteReader(content, from: magic.count)
     }
 
-    /// Decodes a state and verifies its checksum. The file may be a ``backup(of:)``.
+    /// Decodes a state and verifies its checksum. The file may be a ``backup(of:leases:)``.
     package static func decode(_ bytes: [UInt8]) throws(StoreError) -> (state: ClusterState, summary: Summary) {
         let outer = try decodeRows(bytes)
         guard let wrapped = wrappedFile(in: outer.state) else { return outer }

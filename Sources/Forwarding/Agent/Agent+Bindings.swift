@@ -3,6 +3,8 @@ import Datapath
 import Fabric
 import Linux
 import Log
+import Machines
+import Netlink
 import Synchronization
 import Topology
 import Wire
@@ -82,15 +84,32 @@ extension Agent {
         for path in paths where wanted[path] == nil { setProblem(refused[path], of: path, &control) }
         var coming: [(path: PortPath, interface: String)] = []
         for (path, interface) in wanted where control.numbers[path] == nil {
-            if interfaceExists(interface) {
-                coming.append((path, interface))
-            } else {
+            if !interfaceExists(interface) {
                 setProblem("interface \(interface) does not exist", of: path, &control)
+            } else if control.topology.ports[path].map({ Self.isStranger(interface, at: $0) }) == true {
+                setProblem("interface \(interface) isn't the one that was connected", of: path, &control)
+            } else {
+                coming.append((path, interface))
             }
         }
         // If the datapath runs out of ports, machines get theirs before health checks do.
         let isMonitor = { [ports = control.topology.ports] (path: PortPath) in ports[path]?.isMonitor == true }
         return (changed, coming.filter { !isMonitor($0.path) } + coming.filter { isMonitor($0.path) })
+    }
+
+    /// Hypervisors reuse names such as vnet0, so a port that ends with its interface takes only a marked one.
+    private static func isStranger(_ interface: String, at port: Port) -> Bool {
+        guard port.keep == 0, !PortCollector.isContainerName(interface) else { return false }
+        return (try? RouteNetlink().link(named: interface))?.alias != PortCollector.alias
+    }
+
+    /// Binds the ports that couldn't be bound, after a change that the kernel may not announce.
+    @available(*, noasync)
+    package func retryBindings() {
+        control.withLock { control in
+            let changed = Set(reconcileBindings(&control, Set(control.problems.keys), lost: []).map(Tag.port))
+            if !changed.isEmpty { _ = publish(&control, changed: changed.union(readInterfaceMTUs(&control))) }
+        }
     }
 
     func openBindings(

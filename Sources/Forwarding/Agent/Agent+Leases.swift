@@ -17,27 +17,15 @@ extension Agent {
         return found
     }
 
-    /// Moves DHCP leases to the new names of ports, because lease rows identify ports and bridges by a hash of the name.
-    /// Every host does this before the new names take effect, so none has to wait for another.
-    func moveLeases(of renamed: [(old: Port, new: Port)], _ replication: FlowReplication?) {
-        if renamed.isEmpty { return }
-        let leases = Dictionary(grouping: state.givenAddresses, by: \.port)
-        var entries = NewLogEntries()
+    /// Every host does this before a topology takes effect, so none has to wait for another.
+    func moveLeases(
+        by difference: TopologyDifference, from old: Topology, to new: Topology, _ replication: FlowReplication?
+    ) {
+        let moves = LeaseMoves(difference, before: old, after: new)
+        if moves.isEmpty { return }
         let now = monotonicNanoseconds()
-        for (old, new) in renamed {
-            let (port, bridge) = (Tag.port(new.path), Tag.bridge(new.path.device))
-            for row in leases[.port(old.path)] ?? [] where row.ends > now && row.lease.client != 0 {
-                var lease = row.lease
-                if lease.client == Lease.identity(of: old.mac, row.address.family, at: row.port) | 1 {
-                    lease.client = Lease.identity(of: old.mac, row.address.family, at: port) | 1
-                }
-                _ = state.learn(.lease(row.address, bridge: bridge, port: port, lease), now: now, newEntries: &entries)
-                guard row.bridge != bridge else { continue }
-                let released = Lease(client: 0, seconds: 1)
-                _ = state.learn(
-                    .lease(row.address, bridge: row.bridge, port: row.port, released), now: now, newEntries: &entries)
-            }
-        }
-        replication?.replicate(entries, first: [], now: now)
+        let areAllHostsUp = new.hosts.keys.allSatisfy { $0 == host || state.canReach(.host($0)) }
+        let entries = moves.apply(to: state, areAllHostsUp: areAllHostsUp, now: now)
+        if !entries.isEmpty { replication?.replicate(entries, first: [], now: now) }
     }
 }

@@ -263,7 +263,7 @@ package final class Agent: Sendable {
             let old = control.topology
             let difference = TopologyDifference(from: control.topology, to: topology)
             endings = control.fabric.endings(by: difference, to: topology, state)
-            moveLeases(of: difference.renamedPorts, control.replication)
+            moveLeases(by: difference, from: old, to: topology, control.replication)
             var tags = difference.tags(from: control.topology, to: topology)
             // This host's own addresses also decide how it sends to the others.
             if difference.hosts.contains(host) { tags.formUnion(topology.hosts.keys.map(Tag.host)) }

@@ -140,4 +140,9 @@ extension Fabric {
     package func neighbor(bridge: Int32, vlan: UInt16, address: IPAddress) -> Neighbor? {
         tables.neighbor(bridge, vlan, address)
     }
+
+    /// Whether a port of the bridge may use an address besides its own, as keepalived's.
+    package func isAllowed(_ address: IPAddress, on bridge: Int32) -> Bool {
+        tables.allowedOnBridge[bridge]?.contains(address) == true
+    }
 }

@@ -271,6 +271,17 @@ final class LearnedRows<Key: LearnedKey>: RowTable {
         }
     }
 
+    /// Changes an entry's value, but hardly its age, so that it doesn't outdate what another host has learned since.
+    func amend(_ key: Key, _ value: Key.Value, now: UInt64, _ newEntries: inout NewLogEntries) -> Bool {
+        state.withLock { state in
+            guard var entry = state.places[key].map({ state.entries[Int($0)] }) else { return false }
+            (entry.value, entry.stamp) = (value, state.stamps.next(justAfter: entry.stamp))
+            (entry.isCounted, entry.lastNotified) = (false, now)
+            if let place = put(&state, entry, now) { announce(&state, place, &newEntries) }
+            return true
+        }
+    }
+
     /// Removes expired entries. Returns the tags of these and of entries whose value no longer applies.
     func expire(now: UInt64, step: Int) -> [Tag]? {
         state.withLock { state in

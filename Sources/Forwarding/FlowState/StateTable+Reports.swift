@@ -92,10 +92,30 @@ extension StateTable {
         return translations.state.withLock { ($0.table.count + entries, $0.table.records.refused) }
     }
 
+    /// Gives a lease to a renamed or parked port, without renewing it.
+    package func move(_ row: LeaseRow, now: UInt64, newEntries: inout NewLogEntries) {
+        let (key, value) = (
+            LeaseKey(address: row.address, bridge: row.bridge), LeaseKey.Value(lease: row.lease, port: row.port)
+        )
+        if !leases.amend(key, value, now: now, &newEntries) { _ = leases.learn(key, value, now: now, &newEntries) }
+    }
+
+    /// When a client last got or renewed its latest lease.
+    package func lastRenewal(by client: UInt64, bridge: Tag) -> UInt64? {
+        LeaseKey.holder(client, bridge: bridge).flatMap { leases.entry(secondaryKey: $0)?.used }
+    }
+
+    /// Whether this host has changed a lease last.
+    package func hasWrittenLease(of address: IPAddress, bridge: Tag) -> Bool {
+        leases.row(LeaseKey(address: address, bridge: bridge))?.stamp.origin == stamps.withLock { $0.origin }
+    }
+
     /// Leased addresses, in no order. `ends` is on the monotonic clock, nanoseconds.
-    package var givenAddresses: [(address: IPAddress, bridge: Tag, lease: Lease, port: Tag, ends: UInt64)] {
-        var list: [(address: IPAddress, bridge: Tag, lease: Lease, port: Tag, ends: UInt64)] = []
-        leases.forEach { key, value, ends in list.append((key.address, key.bridge, value.lease, value.port, ends)) }
+    package var givenAddresses: [LeaseRow] {
+        var list: [LeaseRow] = []
+        leases.forEach { key, value, ends in
+            if !key.address.isUnspecified { list.append((key.address, key.bridge, value.lease, value.port, ends)) }
+        }
         return list
     }
 

@@ -21,6 +21,7 @@ package final class StateTable: FlowStateView {
     let neighbors: LearnedRows<NeighborKey>
     let affinities: LearnedRows<AffinityKey>
     let leases: LearnedRows<LeaseKey>
+    package let displacedLeases = DisplacedLeases()
     let healths: LearnedRows<HealthKey>
     let groups: LearnedRows<GroupKey>
     let routes: LearnedRows<RouteKey>
@@ -65,7 +66,7 @@ package final class StateTable: FlowStateView {
         stations = LearnedRows(replicationLog, shortages, bounds, changed: clientMoves.noteStation)
         neighbors = LearnedRows(replicationLog, shortages, bounds)
         affinities = LearnedRows(replicationLog, shortages, ended: ended)
-        leases = LearnedRows(replicationLog, shortages)
+        leases = LearnedRows(replicationLog, shortages, changed: displacedLeases.note)
         healths = LearnedRows(replicationLog, shortages)
         groups = LearnedRows(replicationLog, shortages)
         routes = LearnedRows(replicationLog, shortages) { [routeNews] key, _, _ in routeNews.add(key) }

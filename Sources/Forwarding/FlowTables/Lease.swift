@@ -8,6 +8,14 @@ package struct Lease: Sendable, Hashable {
     /// Lifetime of the lease, seconds.
     package var seconds: UInt32
 
+    /// The lifetime of a lease that only holds an address for a client while a probe looks for another user.
+    package static let probeSeconds: UInt32 = 29
+    /// While a bridge has a lease of this address, it may have workloads whose leases are unknown, as after a restore.
+    package static let uncertaintyMark = Prefix.all(.ipv4).address
+
+    /// Whether a client has been given the address.
+    package var isGranted: Bool { client != 0 && seconds != Self.probeSeconds }
+
     package init(client: UInt64, seconds: UInt32) {
         self.client = client
         self.seconds = seconds
@@ -19,6 +27,9 @@ package struct Lease: Sendable, Hashable {
         return port.map { mix(identity ^ $0.bits, 0x8ebc_6af0_9c88_c6e3) } ?? identity
     }
 }
+
+/// A lease with its place in the table. `ends` is on the monotonic clock, nanoseconds.
+package typealias LeaseRow = (address: IPAddress, bridge: Tag, lease: Lease, port: Tag, ends: UInt64)
 
 extension Tag {
     /// A leasable address. No flow depends on its lease.

@@ -56,6 +56,11 @@ public final class RowStamps: Sendable {
         offset.max(milliseconds * 1_000_000 &- now, ordering: .relaxed)
     }
 
+    /// The stamp of this host that is one millisecond later than another.
+    public func next(justAfter old: RowStamp) -> RowStamp {
+        RowStamp(bits: (old.bits >> 16 &+ 1) << 16 | UInt64(origin))
+    }
+
     /// Makes a stamp that is later than a known one.
     ///
     /// - Parameter isBeginning: whether the beginning was seen. The rank is never lower than that of `old`.

@@ -14,6 +14,7 @@ extension Simulator {
     ) -> Bool {
         // This reads more of the ARP packet than every kernel can match, so it can't become a flow.
         verdict.isCacheable = false
+        if vlan == 0 { noteLease(ofARPAt: index, bridge) }
         guard key.ipProtocol == 1, let sender = key.ipSource.v4, let target = key.ipDestination.v4 else { return false }
         // Announcements (RFC 5227) are flooded.
         if sender == target { return false }

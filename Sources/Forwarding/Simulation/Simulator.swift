@@ -231,7 +231,13 @@ package struct Simulator: ~Copyable {
         self.isFromBridge = isFromBridge
         defer { self.isFromBridge = false }
         verdict.isCacheable = false
-        if isRouted { originate(port.value, packet) } else { leave(port.value, from: -1, packet) }
+        if isRouted {
+            originate(port.value, packet)
+        } else if isFromBridge, key.etherType == EtherType.arp, key.etherDestination == .broadcast {
+            floodProbe(from: port.value, packet)
+        } else {
+            leave(port.value, from: -1, packet)
+        }
         finish()
     }
 

@@ -11,10 +11,12 @@ package struct DockerAPI: ForeignAPI {
 
     package init(_ node: any NodeInterface) { self.node = node }
 
+    static func isCall(_ method: HTTPMethod, _ path: String) -> Bool {
+        method == .POST && ["/Plugin.", "/NetworkDriver.", "/IpamDriver."].contains(where: path.hasPrefix)
+    }
+
     package func endpoint(for head: HTTPRequestHead, _ target: RequestTarget, isLocal: Bool) -> Endpoint? {
-        guard isLocal, head.method == .POST,
-            ["/Plugin.", "/NetworkDriver.", "/IpamDriver."].contains(where: target.path.hasPrefix)
-        else { return nil }
+        guard isLocal, Self.isCall(head.method, target.path) else { return nil }
         return Endpoint(.operator, .usual) { [node] call in
             let body = (try? Value(json: call.body.bytes)) ?? .null
             let answer = await DockerDriver(node).answer(String(target.path.dropFirst()), body)

@@ -43,13 +43,14 @@ extension DockerDriver {
 
     func publishByDefaultRoute(_ veth: Veth, _ body: Value) async throws {
         let mappings = try Mapping.all(in: body)
-        guard let port = node.replica.state.topology.port(at: place(veth)), port.published.isEmpty, !mappings.isEmpty
+        guard let port = node.replica.localState.topology.port(at: place(veth)), port.published.isEmpty,
+            !mappings.isEmpty
         else { return }
         _ = try await node.settle(publish(mappings, by: veth, container: port.container), replacing: port)
     }
 
     func unpublish(_ veth: Veth) async throws {
-        let topology = node.replica.state.topology
+        let topology = node.replica.localState.topology
         guard let port = topology.port(at: place(veth)), !port.published.isEmpty else { return }
         // The network that gets the route may have no way to publish.
         if !needsDefaultRoute(veth), !siblings(of: port, container: port.container, topology).isEmpty { return }
@@ -58,7 +59,7 @@ extension DockerDriver {
     }
 
     private func needsDefaultRoute(_ veth: Veth) -> Bool {
-        let topology = node.replica.state.topology
+        let topology = node.replica.localState.topology
         return topology.port(at: place(veth)).map(topology.needsDefaultRoute) ?? false
     }
 
@@ -77,7 +78,7 @@ extension DockerDriver {
         for transport in Set(mappings.filter { $0.last > $0.port.port }.map(\.port.transport)) {
             taken += try await node.takenPorts(transport)
         }
-        return try await node.edit(for: nil) { edit in
+        return try await node.editLocalPorts(for: nil) { edit in
             guard var port = edit.base.port(at: place(veth)) else { throw Self.lostPort }
             var request = InterfaceRequest.blank
             request.container = container

@@ -7,6 +7,7 @@ import Fields
 import HostStack
 import Linux
 import Machines
+import NIOCore
 import Netlink
 import Runtimes
 import Store
@@ -20,7 +21,7 @@ import Wire
 /// `Join` gives it the container's name. For published ports see `DockerDriver+Ports.swift`.
 package struct DockerDriver: Sendable {
     let node: any NodeInterface
-    private static let owner = "docker"
+    private static let owner = Reattachments.anonymousOwner
     private static let addressSpace: Value = "selvage"
 
     package init(_ node: any NodeInterface) { self.node = node }
@@ -32,7 +33,7 @@ package struct DockerDriver: Sendable {
     }
 
     private func perform(_ call: String, _ body: Value) async throws -> Value? {
-        let veth = Veth(for: Self.owner, body[at: "EndpointID"].words())
+        let veth = Self.veth(of: body)
         switch call {
         case "Plugin.Activate": return ["Implements": ["NetworkDriver", "IpamDriver"]]
         case "NetworkDriver.GetCapabilities": return ["Scope": "local", "ConnectivityScope": "global"]
@@ -75,6 +76,7 @@ package struct DockerDriver: Sendable {
         "use --ipam-driver selvage --ipam-opt bridge=TENANT/BRIDGE with docker network create, and external: true in Compose"
     )
 
+    static func veth(of body: Value) -> Veth { Veth(for: owner, body[at: "EndpointID"].words()) }
     func place(_ veth: Veth) -> HostInterface { HostInterface(host: node.name, interface: veth.name) }
     private func ownPorts(_ topology: Topology) -> [Port] {
         topology.ports(on: node.name).filter { $0.owner == Self.owner }
@@ -91,11 +93,12 @@ package struct DockerDriver: Sendable {
         if body[at: "SubPool"].word != nil {
             throw MachineError(.invalid, "--ip-range", "isn't supported", "set assign on the bridge")
         }
-        try await node.replica.barrier()
+        // Docker asks again for the pools of its networks when it starts.
+        do { try await node.replica.barrier(leaderlessFor: .seconds(3)) } catch StoreRefusal.noQuorum {}
         let family: AddressFamily = body[at: "V6"] == true ? .ipv6 : .ipv4
         let wanted = try body[at: "Pool"].word.map { try Prefix(parsing: $0) }
         guard
-            let network = try node.replica.state.topology.bridge(named: name).networks.first(where: {
+            let network = try node.replica.localState.topology.bridge(named: name).networks.first(where: {
                 $0.family == family && wanted ?? $0 == $0
             })
         else {
@@ -136,7 +139,7 @@ package struct DockerDriver: Sendable {
         let (request, network) = try pool(body)
         Self.offers.withLock { $0[network] = nil }
         let wanted = IPAddress(body[at: "Address"].words())
-        return try await node.edit(for: nil) { edit in
+        return try await node.editLocalPorts(for: nil) { edit in
             let bridge = try edit.base.bridge(named: request.bridge ?? "")
             // The gateway and auxiliary addresses come without a MAC.
             guard let mac = MACAddress(body[at: "Options", "com.docker.network.endpoint.macaddress"].words()) else {
@@ -150,6 +153,16 @@ package struct DockerDriver: Sendable {
             let placeholder = Veth(for: Self.owner, "\(bridge.path)", "\(mac)")
             placeholder.expect()
             let reservation = place(placeholder)
+            if edit.isLocal, var port = reusablePort(for: mac, wanted, request, at: reservation, in: edit.base),
+                let address = port.addresses.first(where: { $0.network == network })
+            {
+                edit.delete(port.key)
+                port.path = edit.topology.freePath(on: bridge.path, like: "", at: reservation) { _ in false }
+                port.attachment = .exterior(host: node.name, interface: reservation.interface)
+                (port.mac, port.published, port.aliases, port.container) = (mac, [], [], nil)
+                edit.put(port)
+                return address
+            }
             for old in ownPorts(edit.base)
             where old.path.device == bridge.path && old.binding != reservation && !node.isPresent(old.interface ?? "") {
                 if old.mac == mac || old.addresses.contains(where: { $0.address == wanted }) { edit.delete(old.key) }
@@ -171,9 +184,37 @@ package struct DockerDriver: Sendable {
         }
     }
 
+    /// The port that a container takes without quorum: one with its fixed address or MAC, or else that of any stopped container
+    /// in the network's groups, as Docker's own addresses change hands at a restart.
+    private func reusablePort(
+        for mac: MACAddress, _ wanted: IPAddress?, _ request: InterfaceRequest, at reservation: HostInterface,
+        in topology: Topology
+    ) -> Port? {
+        let candidates = ownPorts(topology).filter { port in
+            "\(port.path.device)" == request.bridge
+                && (port.binding == reservation || !node.isPresent(port.interface ?? ""))
+                && (wanted == nil || port.addresses.contains { $0.address == wanted })
+        }
+        if let own = candidates.first(where: { wanted != nil || $0.mac == mac }) { return own }
+        guard topology.port(at: reservation) == nil else { return nil }
+        // A fixed address is hardly the one that follows from its port's MAC.
+        let stored = node.replica.state.topology
+        func isAutomatic(_ port: Port) -> Bool {
+            guard let bridge = stored.bridges[port.path.device], let own = port.addresses.first,
+                let original = ownPorts(stored).first(where: { $0.tunnelKey == port.tunnelKey })
+            else { return false }
+            let pool = AddressPool(of: bridge, in: stored, except: original.path)
+            return (try? pool.freeAddress(for: "\(original.mac)", in: [own.network])) == own
+        }
+        let equals = candidates.filter { $0.security == request.security }
+        return equals.first(where: isAutomatic) ?? equals.first
+    }
+
     private func releaseAddress(_ body: Value) async throws {
         let (bridge, address) = (try pool(body).request.bridge, IPAddress(body[at: "Address"].words()))
-        try await node.edit(for: nil) { edit in
+        try await node.editLocalPorts(for: nil) { edit in
+            // The port stays, for the container's next start.
+            if edit.isLocal { return }
             for var port in ownPorts(edit.base)
             where port.path.device.description == bridge && port.addresses.contains(where: { $0.address == address }) {
                 if Veth(named: port.interface ?? "")?.isInContainer == true { continue }
@@ -191,7 +232,7 @@ package struct DockerDriver: Sendable {
         let addresses = ["Address", "AddressIPv6"].compactMap {
             try? InterfaceAddress(parsing: body[at: "Interface", $0].words())
         }
-        try await node.edit(for: nil) { edit in
+        try await node.editLocalPorts(for: nil) { edit in
             let reserved = ownPorts(edit.base).first {
                 $0.mac == mac && Set($0.addresses) == Set(addresses)
                     && $0.interface == Veth(for: Self.owner, "\($0.path.device)", "\($0.mac)").name
@@ -220,11 +261,17 @@ package struct DockerDriver: Sendable {
     /// Gives a port the name and the groups of a request, where it has some.
     private func update(_ port: Port, _ veth: Veth, _ request: InterfaceRequest, _ edit: inout TopologyEdit) {
         var port = port
+        let formerPath = port.path
         if !request.security.isEmpty { port.security = request.security }
         if let name = request.name {
             edit.delete(port.key)
             port.path = edit.topology.freePath(on: port.path.device, like: name, at: place(veth)) {
                 $0.owner == Self.owner && $0.host == node.name && !node.isPresent($0.interface ?? "")
+            }
+            // Another container may need the address of the port that had this name.
+            if edit.isLocal, var displaced = edit.topology.ports[port.path] {
+                displaced.path = formerPath
+                edit.put(displaced)
             }
         }
         edit.put(port)
@@ -241,7 +288,7 @@ package struct DockerDriver: Sendable {
         let container = network[at: "Containers"].members.first { $0.value[at: "EndpointID"] == body[at: "EndpointID"] }
         var request = InterfaceRequest.blank
         request.name = container?.value[at: "Name"].word
-        try await node.edit(for: nil) { edit in
+        try await node.editLocalPorts(for: nil) { edit in
             guard let port = edit.base.port(at: place(veth)), port.path.name.hasPrefix("port-") else { return }
             update(port, veth, request, &edit)
         }
@@ -258,7 +305,7 @@ package struct DockerDriver: Sendable {
         request.aliases = ContainerOptions.aliases(in: own?.value[at: "Aliases"] ?? [])
         let aliases = request.fitted(toFormat: node.replica.state.format).aliases
         if aliases.isEmpty { return }
-        try await node.edit(for: nil) { edit in
+        try await node.editLocalPorts(for: nil) { edit in
             guard var port = edit.base.port(at: place(veth)) else { return }
             port.aliases = aliases.subtracting([port.path.name])
             edit.put(port)
@@ -266,7 +313,7 @@ package struct DockerDriver: Sendable {
     }
 
     private func join(_ veth: Veth, _ body: Value) async throws -> Value {
-        let topology = node.replica.state.topology
+        let topology = node.replica.localState.topology
         guard let known = topology.port(at: place(veth)) else { throw Self.lostPort }
         let planned = GuestSettings(of: known, on: node.name, in: topology)
         try await node.hostThread.run {
@@ -291,7 +338,7 @@ package struct DockerDriver: Sendable {
                 DroppedErrors.note("can't register a Docker container's DNS names", error)
             } catch {}
         }
-        let settings = try await node.settle(node.replica.state.topology.port(at: place(veth)) ?? known)
+        let settings = try await node.settle(node.replica.localState.topology.port(at: place(veth)) ?? known)
         // Without a gateway, Docker would add an interface to its own bridge, past all filters.
         var answer: Value = [
             "InterfaceName": ["SrcName": .string(veth.spare), "DstPrefix": "eth"], "DisableGatewayService": true,

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import Endpoints
+import Linux
 import Neutron
 import Store
 import Synchronization

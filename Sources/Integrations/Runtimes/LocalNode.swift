@@ -15,8 +15,11 @@ struct LocalNode {
         client = APIClient(.socket(socket ?? environment("SELVAGE_SOCKET") ?? "/run/selvage.sock"), timeoutSeconds: 20)
     }
 
-    /// Waits out a restart of the node or an election, but not so long that runtimes give up.
-    func connect(_ interface: String, _ request: InterfaceRequest, seconds: Int = 5, awaitsPort: Bool = false)
+    /// Waits out a restart of the node, but not so long that runtimes give up. The node itself waits out an election.
+    func connect(
+        _ interface: String, _ request: InterfaceRequest, seconds: Int = 5, awaitsPort: Bool = false,
+        awaitsQuorum: Bool = false
+    )
         async throws -> GuestSettings
     {
         let deadline = ContinuousClock.now + .seconds(seconds)
@@ -26,6 +29,7 @@ struct LocalNode {
                     "PUT", "/v1/interfaces/\(percentEncoded(interface))", body: request.value(.api).json)
                 return try Self.settings(Value(json: answer.body))
             } catch {
+                if !awaitsQuorum, (error as? APIRefusal)?.type.hasSuffix("no-quorum") == true { throw error }
                 let mayPass = Self.isTemporary(error) || awaitsPort && (error as? APIRefusal)?.status == 404
                 guard mayPass, ContinuousClock.now < deadline else { throw error }
                 try await Task.sleep(for: .milliseconds(200))

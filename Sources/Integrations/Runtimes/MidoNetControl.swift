@@ -41,7 +41,7 @@ enum MidoNetControl {
         // and it reboots instances without another call.
         request.keep = nova == nil ? 0 : nil
         // After a power cut, guests start before the other nodes are back. Neutron's port may come with its next comparison.
-        _ = try await node.connect(interface, request, seconds: 120, awaitsPort: nova != nil)
+        _ = try await node.connect(interface, request, seconds: 120, awaitsPort: nova != nil, awaitsQuorum: true)
         // Only now: Nova ignores a failure of this program, but not libvirt's refusal of the tap.
         try nova?.removeIfUnused()
     }

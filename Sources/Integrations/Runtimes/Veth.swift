@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import Linux
+import Machines
 import Netlink
 import Synchronization
 import Topology
@@ -16,7 +17,7 @@ package struct Veth: Sendable {
 
     /// `nil` for interfaces of others.
     package init?(named name: String) {
-        guard name.count == 15, name.hasPrefix("sv"), name.dropFirst(2).allSatisfy(\.isHexDigit) else { return nil }
+        guard PortCollector.isContainerName(name) else { return nil }
         self.name = name
     }
 

@@ -7,6 +7,8 @@ package struct AddressPool {
     private let bridge: Bridge
     /// DHCP's ranges, with those that it has by default.
     private let leased: [DHCPRange]
+    /// Leases outlast a change of those ranges.
+    private let leases: LeaseDirectory
     private var taken: Set<IPAddress> = []
     /// Addresses of services, which not even a user may choose. The log compares only those of ports.
     private var reserved: Set<IPAddress> = []
@@ -14,6 +16,7 @@ package struct AddressPool {
     /// - Parameter own: a port whose addresses count as free.
     package init(of bridge: Bridge, in topology: Topology, except own: PortPath? = nil) {
         self.bridge = bridge
+        leases = topology.leases
         leased = topology.withOutsideDefaults(bridge).dhcp.flatMap(\.ranges)
         for port in topology.ports.ports(of: bridge.path) where port.path != own {
             let station = port.peer.flatMap { topology.ports[$0] } ?? port
@@ -75,7 +78,7 @@ package struct AddressPool {
                 for step in 0..<range.count {
                     let address = range.first.advanced(by: (start + step) % range.count)
                     if !taken.contains(address), network.isHost(address),
-                        !leased.contains(where: { $0.contains(address) })
+                        !leased.contains(where: { $0.contains(address) }), leases.holder(address, bridge.path) == nil
                     {
                         return InterfaceAddress(address, length: network.length)
                     }

@@ -11,6 +11,11 @@ package struct PortCollector: Sendable {
     /// Marks interfaces that are connected with `keep` 0. An unmarked one of the same name is another machine's.
     package static let alias = "selvage"
 
+    /// Whether an interface is named after a container's ID. No other workload reuses such a name, so it needs no mark.
+    package static func isContainerName(_ name: String) -> Bool {
+        name.count == 15 && name.hasPrefix("sv") && name.dropFirst(2).allSatisfy(\.isHexDigit)
+    }
+
     package init() {}
 
     package var isWaiting: Bool { !deadlines.isEmpty }

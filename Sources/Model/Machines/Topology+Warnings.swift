@@ -36,6 +36,9 @@ extension Topology {
                 found.append("\(router.path): publishes on \(host), which is not a known host")
             }
         }
+        found += leaseConflicts(on: bridges.values.filter { tenants.contains($0.path.tenant) }).map {
+            "\($0.cause); \($0.remedy)"
+        }
         found += tenants.flatMap(transitRules)
         found += frontendConflicts(of: tenants).map { "\($0.description(for: tenants)); \(FrontendConflict.remedy)" }
         for pool in tenants.flatMap({ pools.values(of: $0) }) {

@@ -49,6 +49,7 @@ extension TopologyEdit {
         let isUnanswered = !request.hasDefaultRoute && topology.needsDefaultRoute(toPublish: port)
         try publish(isUnanswered ? [] : request.published, by: &port, isPresent: isPresent)
         put(port)
+        connected.append(port.path)
         return port
     }
 

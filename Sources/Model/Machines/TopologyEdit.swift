@@ -7,7 +7,14 @@ package struct TopologyEdit: Sendable {
     package private(set) var topology: Topology
     private var touched: Set<ObjectKey> = []
 
-    package init(_ topology: Topology) { (base, self.topology) = (topology, topology) }
+    /// Whether the host lacks quorum, so that only ``Reattachments`` are possible.
+    package let isLocal: Bool
+    /// The ports whose workloads have started, even if nothing had to change.
+    package internal(set) var connected: [PortPath] = []
+
+    package init(_ topology: Topology, isLocal: Bool = false) {
+        (base, self.topology, self.isLocal) = (topology, topology, isLocal)
+    }
 
     /// The keys of the objects that differ from ``base``, in order.
     package var changed: [ObjectKey] { touched.filter { base[$0] != topology[$0] }.sorted() }

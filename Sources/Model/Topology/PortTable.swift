@@ -28,6 +28,8 @@ package struct PortTable: Sendable, Equatable {
     /// The number of ports with an owner, for each device that has any.
     private(set) var ownedCounts: [DevicePath: Int] = [:]
     package private(set) var count = 0
+    /// The ports that have an ``Port/originalName``, by ``Port/originalPath``.
+    package private(set) var renamed: [String: Set<PortPath>] = [:]
 
     /// A MAC or an address in one VLAN of one bridge.
     struct StationName: Hashable, Sendable {
@@ -90,6 +92,13 @@ package struct PortTable: Sendable, Equatable {
                 let tenant = path.device.tenant
                 let bytes = (metadataBytes[tenant] ?? 0) + (newValue?.metadata.bytes ?? 0) - (old?.metadata.bytes ?? 0)
                 metadataBytes[tenant] = bytes == 0 ? nil : bytes
+                if let old, old.originalName != nil {
+                    renamed[old.originalPath]?.remove(path)
+                    if renamed[old.originalPath]?.isEmpty == true { renamed[old.originalPath] = nil }
+                }
+                if let port = newValue, port.originalName != nil {
+                    renamed[port.originalPath, default: []].insert(path)
+                }
             }
             if old?.isLinked != newValue?.isLinked { link(path, newValue?.isLinked == true) }
             if old?.services != newValue?.services || old?.vlan != newValue?.vlan {

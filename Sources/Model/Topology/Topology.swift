@@ -23,6 +23,8 @@ public struct Topology: Sendable, Equatable {
 
     /// Empty, except in the copy that an analysis works on.
     package var assumptions = AnalysisAssumptions()
+    /// Empty, except in the copy that a change is planned from.
+    package var leases = LeaseDirectory()
 
     package static let addressesPerPort = 64
     package static let routesPerRouter = 10_000

@@ -36,7 +36,7 @@ struct InstalledFile {
             Self(path: "\(prefix)/share/fish/vendor_completions.d/selvage.fish", content: .text(completions.fish)),
             Self(
                 path: installation.vendorDirectory + dockerPlugin,
-                content: .text("unix:///run/selvage.sock\n"), isShared: true),
+                content: .text("unix:///run/selvage.sock.docker\n"), isShared: true),
             Self(path: installation.serviceFile, content: service.definition(prefix: prefix), isShared: true),
             Self(
                 path: options, content: .text(String(cString: installer_node_env())), isShared: true,

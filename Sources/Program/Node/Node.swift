@@ -146,6 +146,7 @@ package final class Node: Sendable {
             DigestController(name: name, replica: replica, rpc: rpc) {
                 try await replica.status().digests.map { ($0.index, $0.digest.description) }
             },
+            DockerSocketService(name: name, replica: replica, socket: configuration.socket),
             EncryptionRolloutController(replica: replica, obstacles: encryption.obstacles),
             ExpectationController(replica: replica, threads: reportThreads, withoutFailures: agent.withoutFailures),
             ExposedSecretsController(replica: replica),
@@ -154,14 +155,19 @@ package final class Node: Sendable {
                 causesOfFallback: context.causesOfFallback, restart: { context.onRestart.closure?() }),
             KubernetesReconciler(replica: replica, runtime: runtime, apiServer: configuration.kubernetesAPIServer),
             LeadershipController(name: name, replica: replica),
+            LeaseService(
+                replica: replica, agent: agent, restoredFile: directory.restoredLeasesFile,
+                fileThread: context.fileThread,
+                duplicates: DuplicateAddresses(host: name)),
             LostAddressController(name: name, replica: replica, file: identityFile, hostThread: hostThread),
             MemoryController(hostThread: hostThread),
             MigrationController(name: name, replica: replica, workloads: agent.machines),
             MonitorPortController(replica: replica, candidates: { peers.healthCheckHosts($0, flowState) }),
+            ReattachmentController(name: name, replica: replica),
             RenumberingController(name: name, replica: replica, rpc: rpc, file: identityFile, runtime: runtime),
             RollbackController(
                 alarms: alarms, unconfirmed: { replica.withState { $0.trials } }, rollBack: responder.takeBack),
-            try SnapshotController(replica: replica, configuration: configuration),
+            try SnapshotController(replica: replica, agent: agent, configuration: configuration),
             StalePortController(name: name, replica: replica, hostThread: hostThread),
             TunnelAlarmController(
                 replica: replica, agent: agent, flowState: flowState, keys: keys, peerAddress: identity.peerAddress),
@@ -196,6 +202,7 @@ package final class Node: Sendable {
         StandIn(of: directory).hold()?.release()
         let links = try RouteNetlink().links()
         for link in links { Veth(named: link.name)?.remove() }
+        Files.remove(DockerSocket(node: socket).path)
         try HostBridgeWriter.removeAll()
         let configuration = NodeConfiguration(directory: directory, socket: socket)
         var reconciler = HostReconciler(prefixes: DesiredHostState.prefixes, file: configuration.switchesFile)

@@ -136,6 +136,7 @@ final class NodeContext: Sendable {
             listen: try listeningAddress(for: identity.peerAddress),
             address: identity.peerAddress, program: Founding.version, credentials: try certificates.peerCredentials())
         result.outdatedStart = configuration.outdatedStart
+        result.name = identity.name
         for (text, peer) in identity.peers {
             if let id = UInt64(text, radix: 16), let address = splitAddress(peer) {
                 result.peers[NodeID(id)] = address

@@ -21,7 +21,7 @@ struct Selvage: AsyncParsableCommand {
         version: Founding.version,
         subcommands: [
             FarewellCommand.self, DismantleCommand.self, KeeperCommand.self, SocketHolderCommand.self,
-            FlushGuardCommand.self, BirdKeeperCommand.self, KubernetesCommand.self,
+            FlushGuardCommand.self, DockerStandInCommand.self, BirdKeeperCommand.self, KubernetesCommand.self,
         ],
         groupedSubcommands: [
             CommandGroup(name: "Topology", subcommands: Commands.topology),

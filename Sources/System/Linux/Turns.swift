@@ -3,12 +3,14 @@ import Synchronization
 
 /// Lets one task at a time proceed. Projects take turns, so the many requests of one don't hold up the others.
 /// The server's limit of connections bounds the waiting tasks.
-final class Turns: Sendable {
+package final class Turns: Sendable {
     private typealias Queue = (project: String, tasks: [CheckedContinuation<Void, Never>])
     /// The waiting tasks, the next project first; `nil` while no task has its turn.
     private let queues = Mutex<[Queue]?>(nil)
 
-    func begin(for project: String) async {
+    package init() {}
+
+    package func begin(for project: String = "") async {
         await withCheckedContinuation { (task: CheckedContinuation<Void, Never>) in
             queues.withLock { queues in
                 if queues == nil {
@@ -23,7 +25,7 @@ final class Turns: Sendable {
         }
     }
 
-    func end() {
+    package func end() {
         queues.withLock { queues in
             guard var next = queues?.first else { return queues = nil }
             queues?.removeFirst()

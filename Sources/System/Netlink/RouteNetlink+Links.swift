@@ -33,6 +33,13 @@ extension RouteNetlink {
 
     package func links() throws -> [Link] { try socket.list(linkMessage(18), "list links", RouteNetlink.link) }
 
+    package func link(named name: String) throws -> Link? {
+        var (message, found) = (linkMessage(18), Link?.none)
+        message.attribute(3, name)
+        try socket.request(&message, "read the link \(name)") { found = RouteNetlink.link($0) }
+        return found
+    }
+
     /// Reads a link from a message.
     static func link(_ reader: NetlinkReader) -> Link? {
         guard reader.payload.count >= 16 else { return nil }

@@ -266,6 +266,12 @@ extension Alarm.Kind {
             * **Action:** Run the commands in the alarm's message, and add them to your saved rules. If the drop is \
             intended, put `selvage-intended` in the rule's comment.
             """
+        case .lostPort:
+            """
+            * **Cause:** A workload started while its host had no quorum, and the majority moved or deleted its port.
+            * **Impact:** The workload is disconnected. It may also be running on another host.
+            * **Action:** Stop the workload, or restart it to get a new port.
+            """
         case .collector:
             """
             * **Cause:** A container's interface is gone, and the node can't release the virtual network port that the \
@@ -353,6 +359,12 @@ extension Alarm.Kind {
             BGP peers).
             * **Impact:** The uplink has no BGP sessions, so it neither advertises nor learns routes.
             * **Action:** Run `selvage bgp status`, and fix the reported error.
+            """
+        case .duplicateAddress:
+            """
+            * **Cause:** A port, a router or a DHCP reservation has an address that DHCP has leased to another workload.
+            * **Impact:** Traffic for that address, including published ports, may reach the wrong workload.
+            * **Action:** Choose another address, or renew the lease in the workload, which then gets a new address.
             """
         case .bgp:
             """

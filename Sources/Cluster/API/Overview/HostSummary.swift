@@ -86,7 +86,7 @@ extension StatusAnswer.RaisedAlarm {
     /// Set for alarms whose words name nothing of other tenants.
     fileprivate var tenant: String? {
         switch Alarm.Kind(rawValue: kind) {
-        case .pool: String(subject.prefix { $0 != "/" })
+        case .pool, .duplicateAddress: String(subject.prefix { $0 != "/" })
         case .bgp: PortPath(String(subject.prefix { $0 != " " }))?.device.tenant
         case .expectation: subject.split(separator: " ").last.map(String.init)
         default: nil

@@ -88,7 +88,7 @@ extension Replica {
             }
             var rejected: (operations: [Transaction.Operation], refusal: WriteRefusal)?
             for attempt in 0..<Replica.attempts {
-                let change = try PlannedChange(from: state, plan)
+                let change = try PlannedChange(from: stateWithLeases, plan)
                 if let rejected, rejected.operations == change.operations { return .refused(rejected.refusal) }
                 try await review()
                 if !change.demands.isEmpty, case let problems = await vet(change.demands), !problems.isEmpty {
@@ -142,6 +142,7 @@ private struct PlannedChange<Result> {
     init(from state: ClusterState, _ plan: (inout Draft) throws -> Result) throws {
         var draft = Draft(state)
         result = try plan(&draft)
+        draft.separateIdentities()
         operations = draft.operations
         conditions = draft.conditions
         preconditions = draft.preconditions

@@ -50,7 +50,7 @@ extension ReplicatedNode {
         .get().result
     }
 
-    private func problems(of demands: HostDemands) async -> [Problem] {
+    package func problems(of demands: HostDemands) async -> [Problem] {
         await bindingProblems(demands.bindings) + encryptionProblems(demands.encryption)
             + (demands.hostBridges.isEmpty ? [] : hostBridgeProblems(demands.hostBridges))
     }
@@ -91,7 +91,7 @@ extension ReplicatedNode {
 
 extension Call {
     /// Checks the credential again. A node that lags admits a key that was deleted on another; once caught up, it knows.
-    fileprivate func confirmCaller() throws(APIError) {
+    package func confirmCaller() throws(APIError) {
         guard isStillKnown() else { throw .credentialEnded }
     }
 }

@@ -33,6 +33,18 @@ extension Replica {
         .get()
     }
 
+    /// A ``barrier(timeout:)`` that fails as soon as this node has been without a leader for some time.
+    package func barrier(leaderlessFor patience: TimeAmount) async throws {
+        let timeout = try await loop.submit { [self] () -> TimeAmount in
+            guard raft.status.leader == nil, stopReason == nil else { return .seconds(5) }
+            let left = leaderSeen + patience - .now()
+            guard left > .zero else { throw StoreRefusal.noQuorum(whyNoLeader) }
+            return left
+        }
+        .get()
+        try await barrier(timeout: timeout)
+    }
+
     /// Waits until this node has applied every change that any node has acknowledged. For changes that are made from the local
     /// state. A leader usually has them already; only a ``barrier(timeout:)`` can tell a follower.
     ///

@@ -19,6 +19,8 @@ package final class Replica: @unchecked Sendable {  // mutable state is confined
         /// The directory of its files.
         package var directory: String
         package var identity: PeerIdentity
+        /// The name of its host.
+        package var name = ""
         /// The address on which it listens for other nodes.
         package var listen: (host: String, port: Int)
         /// The address at which other nodes reach it, as `address:port`.
@@ -101,6 +103,8 @@ package final class Replica: @unchecked Sendable {  // mutable state is confined
 
     // Accessible from all threads.
     package let alarms: AlarmBoard
+    package let reattachments: ReattachmentFile
+    let leaseDirectory = Mutex(LeaseDirectory())
     package var timeOfDay: ClusterClock { transport.clock }
     let serials = Mutex(Serials())
     let inbox = Mutex(Inbox())
@@ -126,6 +130,7 @@ package final class Replica: @unchecked Sendable {  // mutable state is confined
         self.configuration = configuration
         self.log = log
         alarms = AlarmBoard()
+        reattachments = ReattachmentFile(directory: configuration.directory, host: configuration.name)
         var files = try StoredFiles(
             directory: configuration.directory, owner: configuration.identity, after: configuration.outdatedStart)
         logWriter = try LogWriter(files)

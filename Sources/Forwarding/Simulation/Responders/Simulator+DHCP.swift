@@ -77,6 +77,7 @@ extension Simulator {
                 }
                 return drop(.noLease, at: index)
             }
+            if probes(found, for: client.lease, from: client.network.serverMAC, index) { return }
             reply(.offer, to: client, found, index)
         case .request:
             if let server = message.address(DHCPMessage.Option.server), server != message.relayed(.server),
@@ -87,7 +88,10 @@ extension Simulator {
             }
             let isRenewal = message.clientAddress.bits != 0
             guard let wanted = isRenewal ? message.clientAddress : asked else { return drop(.malformed, at: index) }
-            guard mayHave(IPAddress(wanted), client.lease) else { return reply(.nak, to: client, wanted, index) }
+            guard mayHave(IPAddress(wanted), client.lease) else {
+                if hasLease(IPAddress(wanted), client.lease) { giveBack(IPAddress(wanted), client.lease) }
+                return reply(.nak, to: client, wanted, index)
+            }
             take(IPAddress(wanted), client.lease)
             reply(.ack, to: client, wanted, index)
         case .inform:
@@ -120,7 +124,8 @@ extension Simulator {
         if port.sentChain >= 0 { identity = Lease.identity(of: message.mac, .ipv4, at: port.tag) }
         func make(_ network: DHCPProgram.Network, own: IPAddress? = nil, name: String? = nil) -> Client {
             let lease = LeaseClient(
-                identity: identity | 1, port: port.record, pool: network.pool, own: own, seconds: network.subnet.lease)
+                identity: identity | 1, port: port.record, pool: network.pool, own: own, seconds: network.subnet.lease,
+                plainIdentity: Lease.identity(of: message.mac, .ipv4) | 1)
             return Client(message: message, lease: lease, network: network, name: name)
         }
         let isRelayed = message.relay.bits != 0

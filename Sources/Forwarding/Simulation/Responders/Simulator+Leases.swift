@@ -14,6 +14,8 @@ struct LeaseClient {
     var own: IPAddress?
     /// Lifetime of a lease, seconds.
     var seconds: UInt32
+    /// The identity that its MAC alone gives it, as in a lease that was recorded from ARP.
+    var plainIdentity: UInt64?
 }
 
 /// Leases of DHCP and DHCPv6. They are replicated, so every host can answer a machine's next request.
@@ -31,7 +33,12 @@ extension Simulator {
     }
 
     private mutating func isFree(_ address: IPAddress, for client: LeaseClient) -> Bool {
-        state.lease(of: address, bridge: bridge(client)).map { $0.client == client.identity } ?? true
+        let (bridge, state) = (bridge(client), state)
+        return state.lease(of: address, bridge: bridge).map { lease in
+            lease.client == client.identity
+                || lease.client == client.plainIdentity
+                    && state.port(leasing: address, bridge: bridge) == client.port.tag
+        } ?? true
     }
 
     /// Whether the topology assigns an address to a device.
@@ -66,7 +73,7 @@ extension Simulator {
         for step in 0..<min(total, Self.lookedAt) {
             guard let address = client.pool.address((start + step) % total), other == nil || share.isOwn(address),
                 client.pool.mayLease(address), state.lease(of: address, bridge: bridge(client)) == nil,
-                !isDeclared(address, client)
+                !isDeclared(address, client), !fabric.isAllowed(address, on: client.port.device)
             else { continue }
             if share.isOwn(address) { return address }
             other = address
@@ -76,6 +83,9 @@ extension Simulator {
 
     /// Leases an address to a machine, unless it is the machine's own in the topology.
     mutating func take(_ address: IPAddress, _ client: LeaseClient) {
+        if let earlier = state.address(of: client.identity, bridge: bridge(client)), earlier != address {
+            giveBack(earlier, client)
+        }
         if client.own == nil { note(address, client, Lease(client: client.identity, seconds: client.seconds)) }
     }
 
@@ -84,9 +94,10 @@ extension Simulator {
         note(address, client, Lease(client: 0, seconds: Self.declined))
     }
 
-    /// Frees an address. A lease without a machine replaces the old one on all hosts, and ends after a second.
+    /// Frees an address. A lease without a machine replaces the old one on all hosts, and ends after a second. If the
+    /// topology has taken the address, it lasts as long as the old one, which a partitioned host would otherwise bring back.
     mutating func giveBack(_ address: IPAddress, _ client: LeaseClient) {
-        note(address, client, Lease(client: 0, seconds: 1))
+        note(address, client, Lease(client: 0, seconds: isDeclared(address, client) ? client.seconds : 1))
     }
 
     private mutating func note(_ address: IPAddress, _ client: LeaseClient, _ lease: Lease) {

@@ -20,8 +20,18 @@ final class TopologyApplier: NodeService {
     private let thread: SerialThread
     private struct Progress {
         var applied: UInt64 = 0
-        var waiters: [(revision: UInt64, continuation: CheckedContinuation<Bool, Never>, number: UInt64)] = []
+        /// The generation of the host's reattachments that is in force.
+        var generation: UInt64 = 0
+        var waiters:
+            [(
+                version: (revision: UInt64, generation: UInt64), continuation: CheckedContinuation<Bool, Never>,
+                number: UInt64
+            )] = []
         var next: UInt64 = 0
+
+        func has(_ version: (revision: UInt64, generation: UInt64)) -> Bool {
+            applied >= version.revision && generation >= version.generation
+        }
     }
     private let progress = Mutex(Progress())
     /// Routers whose monitor ports this host stands in for, with the lost hosts. See ``CheckScope``.
@@ -50,7 +60,7 @@ final class TopologyApplier: NodeService {
     /// Applies the first topology, on the caller's thread.
     func start() {
         replica.observe { [self] in if $0.topology { lastChange.store(monotonicNanoseconds(), ordering: .relaxed) } }
-        let topology = identityFile.topology(of: replica.state)
+        let topology = identityFile.topology(of: replica.localState)
         agent.apply(derive(topology), beforeForwarding: takeOverPorts)
         progress.withLock { $0.applied = topology.revision }
     }
@@ -85,7 +95,8 @@ final class TopologyApplier: NodeService {
 
     @available(*, noasync)
     private func apply() {
-        let topology = identityFile.topology(of: replica.state)
+        let generation = replica.reattachments.generation
+        let topology = identityFile.topology(of: replica.localState)
         let hasOtherTunnels = agent.topology.zones != topology.zones || agent.topology.hosts != topology.hosts
         let (pools, published) = (agent.topology.pools, agent.topology.vips.published)
         agent.apply(
@@ -96,9 +107,9 @@ final class TopologyApplier: NodeService {
         if topology.vips.published != published { runtime.fire(.publishedVIPsChanged) }
         if hasOtherTunnels { runtime.fire(.tunnelsChanged) }
         let ready = progress.withLock { progress in
-            progress.applied = topology.revision
-            let ready = progress.waiters.filter { $0.revision <= topology.revision }
-            progress.waiters.removeAll { $0.revision <= topology.revision }
+            (progress.applied, progress.generation) = (topology.revision, generation)
+            let ready = progress.waiters.filter { progress.has($0.version) }
+            progress.waiters = progress.waiters.filter { !progress.has($0.version) }
             return ready
         }
         for waiter in ready { waiter.continuation.resume(returning: true) }
@@ -124,13 +135,14 @@ final class TopologyApplier: NodeService {
     /// Waits until a revision is in force. Returns false after a timeout.
     func wait(for revision: UInt64, seconds: Double) async -> Bool {
         replica.hurry()
+        let version = (revision, replica.reattachments.generation)
         let timeout = Mutex<Task<Void, Never>?>(nil)
         defer { timeout.withLock { $0?.cancel() } }
         return await withCheckedContinuation { continuation in
             let number: UInt64? = progress.withLock { progress in
-                if progress.applied >= revision { return nil }
+                if progress.has(version) { return nil }
                 progress.next += 1
-                progress.waiters.append((revision, continuation, progress.next))
+                progress.waiters.append((version, continuation, progress.next))
                 return progress.next
             }
             guard let number else { return continuation.resume(returning: true) }

@@ -1,3 +1,4 @@
+import Agent
 // SPDX-License-Identifier: Apache-2.0
 import Answers
 import Controllers
@@ -8,12 +9,14 @@ import Store
 /// Keeps daily snapshots on voters. Each pass rewrites the current day's file, so it ends with that day's last state.
 struct SnapshotController: NodeService {
     private let replica: Replica
+    private let agent: Agent
     private let archive: SnapshotArchive
     private let period: Duration
     private let thread: SerialThread
 
-    init(replica: Replica, configuration: NodeConfiguration) throws {
+    init(replica: Replica, agent: Agent, configuration: NodeConfiguration) throws {
         self.replica = replica
+        self.agent = agent
         archive = SnapshotArchive(path: configuration.directory.snapshots, maxCount: configuration.keptSnapshots)
         period = configuration.snapshotPeriod
         thread = try SerialThread("sel-backup")
@@ -29,7 +32,9 @@ struct SnapshotController: NodeService {
         let state = replica.state
         guard let node = state.nodes[replica.id], node.role == .voter else { return replica.alarms.clear(.snapshot) }
         do {
-            try archive.store(SnapshotFile.backup(of: state), day: String(rfc3339(replica.timeOfDay.now).prefix(10)))
+            try archive.store(
+                SnapshotFile.backup(of: state, leases: agent.state.savedLeases),
+                day: String(rfc3339(replica.timeOfDay.now).prefix(10)))
             replica.alarms.clear(.snapshot)
         } catch {
             replica.alarms.raise(

@@ -26,7 +26,7 @@ final class HostService: NodeService {
     private let switchesFile: String
     private struct Progress {
         var reconciler: HostReconciler?
-        var desired: (revision: UInt64, format: UInt8, value: DesiredHostState)?
+        var desired: (revision: UInt64, generation: UInt64, format: UInt8, value: DesiredHostState)?
         var verifier = HostVerifier()
         var servers = HostServers()
         var shares = TrackingShares()
@@ -198,7 +198,8 @@ final class HostService: NodeService {
 
     @available(*, noasync)
     private func round() throws {
-        let (topology, format) = replica.withState { ($0.topology, $0.format) }
+        let generation = replica.reattachments.generation
+        let (topology, format) = (replica.localState.topology, replica.withState { $0.format })
         try progress.withLock { progress in
             var reconciler =
                 progress.reconciler
@@ -207,13 +208,13 @@ final class HostService: NodeService {
                     tool: HostTool { [unowned self] in noteHang(of: $0) })
             defer { progress.reconciler = reconciler }
             let known = progress.desired.flatMap {
-                ($0.revision, $0.format) == (topology.revision, format) ? $0.value : nil
+                ($0.revision, $0.generation, $0.format) == (topology.revision, generation, format) ? $0.value : nil
             }
             var desired =
                 known
                 ?? DesiredHostState(topology, host: agent.host, hasEntryAddresses: format >= TunnelKeys.trackingFormat)
             desired.sharesVIPConnections = format >= TunnelKeys.recordsFormat
-            progress.desired = (topology.revision, format, desired)
+            progress.desired = (topology.revision, generation, format, desired)
             let areOthersKnown = others.areKnown
             defer { if areOthersKnown { handled.store(topology.revision, ordering: .relaxed) } }
             var isApplied = false

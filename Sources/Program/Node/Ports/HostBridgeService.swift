@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import Agent
+import Consensus
 import Controllers
 import Endpoints
 import HostStack
@@ -120,7 +121,7 @@ private struct GuestReconciler: Reconciler {
     private var now: Double { Double(monotonicNanoseconds()) / 1e9 }
 
     mutating func reconcile(_ pass: inout Pass) async throws {
-        let (service, topology) = (service, service.replica.state.topology)
+        let (service, topology) = (service, service.replica.localState.topology)
         let ports = guestPorts(in: topology)
         guard hasOwnLinks || !ports.isEmpty || topology.bridges.values.contains(where: { $0.hostBridge != nil }) else {
             return service.replica.alarms.set(.hostBridge, [])
@@ -148,6 +149,11 @@ private struct GuestReconciler: Reconciler {
         try await store(
             planner.steps(
                 tracker, ports: ports, in: topology, nodes: nodes, now: now, timeOfDay: service.replica.timeOfDay.now))
+        if service.replica.agreement.leader == nil {
+            pass.period = .seconds(Self.retrySeconds)
+        } else {
+            pass.period = nil
+        }
         let due = [needsInventory ? tracker.nextPoll : nil, planner.nextRelease, refused.map(\.until).min()].compactMap(
             \.self)
         pass.deadline = due.min().map { pass.now + .seconds(max(0.05, $0 - now)) }
@@ -178,22 +184,27 @@ private struct GuestReconciler: Reconciler {
 
     private mutating func store(_ steps: [GuestPorts.Step]) async throws {
         let start = now
+        // A stopped guest's port stays bound without quorum, so that the guest can start again.
+        let hasLeader = service.replica.agreement.leader != nil
+        let steps = steps.filter { if case .connect = $0 { true } else { hasLeader } }
         refused.removeAll { !steps.contains($0.step) || $0.until <= start }
         for step in steps where !refused.contains(where: { $0.step == step }) {
             do {
-                let changes = try await service.replica.write(from: .local) { [planner] draft in
-                    try draft.edit { edit in
-                        try planner.perform(step, in: &edit)
-                        return edit.changed.map {
-                            (old: edit.base[$0]?.as(Port.self), new: edit.topology[$0]?.as(Port.self))
-                        }
+                let changes = try await service.replica.editLocalPorts(isPresent: interfaceExists) { [planner] edit in
+                    try planner.perform(step, in: &edit)
+                    return edit.changed.map {
+                        (old: edit.base[$0]?.as(Port.self), new: edit.topology[$0]?.as(Port.self))
                     }
-                }.get().result
+                }
                 planner.noteDone(step)
                 for (old, new) in changes where old?.host != new?.host || new == nil {
                     let event = new == nil ? "deleted" : new?.host == nil ? "released" : "connected"
                     Log.ports.info("guest port \(event)", metadata: (new ?? old)?.path.logFields())
                 }
+            } catch StoreRefusal.noQuorum(let why) {
+                // The other guests may only need to be reattached.
+                let error = MachineError(.conflict, "no quorum", why, "start the other nodes")
+                refused.append((step, Self.alarm(step, APIError(error)), now + Self.retrySeconds))
             } catch  where !(error is StoreRefusal) {
                 refused.append((step, Self.alarm(step, APIError(error)), now + Self.retrySeconds))
             }

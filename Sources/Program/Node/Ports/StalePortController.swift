@@ -30,7 +30,7 @@ struct StalePortController: NodeService, Reconciler {
         // Scan one pass after a trigger, so that a runtime has time to release its port itself.
         pass.period = .seconds(1)
         guard exchange(&isScanDue, with: pass.isTriggered) || collector.isWaiting else { return }
-        let ports = replica.state.topology.ports(on: name, where: { $0.keep != nil })
+        let ports = replica.localState.topology.ports(on: name, where: { $0.keep != nil })
         let missing = ports.isEmpty ? [:] : try await hostThread.run { [self] in self.missing(ports) }
         var problem: String?
         for interface in collector.due(missing: missing, now: Double(monotonicNanoseconds()) / 1e9) {
@@ -46,12 +46,13 @@ struct StalePortController: NodeService, Reconciler {
     /// The `keep` of the ports whose interfaces are gone, by interface.
     private func missing(_ ports: [Port], links: () throws -> [RouteNetlink.Link] = LinkCache.links) -> [String: UInt32]
     {
+        let connecting = ConnectingInterfaces.all
         let links = ports.contains { $0.keep == 0 } ? try? links() : nil
         let unmarked = Set(
             (links ?? []).filter { $0.alias != PortCollector.alias && Veth(named: $0.name) == nil }.map(\.name))
         var found: [String: UInt32] = [:]
         for port in ports {
-            guard let interface = port.interface(on: name) else { continue }
+            guard let interface = port.interface(on: name), !connecting.contains(interface) else { continue }
             if !Veth.isPresent(interface) || port.keep == 0 && unmarked.contains(interface) {
                 found[interface] = port.keep
             }
@@ -61,6 +62,7 @@ struct StalePortController: NodeService, Reconciler {
 
     private func collect(_ interface: String) async throws {
         let place = HostInterface(host: name, interface: interface)
+        try await replica.commitReattachments()
         let outcome = await replica.write(from: .confirmed) { draft in
             // Not from the cache: the kernel doesn't announce the alias of a link that is down.
             draft.edit {
