@@ -14,18 +14,19 @@ import pytest
 from cluster import SLOWNESS, Refused
 from gateway_site import PORT, GatewaySite
 from harness.waiting import wait_until
-from lan import answers, ask, say, serve, socket_at
+from lan import FAR, ROUTER, answers, ask, host_address, say, serve, sh, socket_at
 from pytest import mark
 from shop import VM, both, subnets
 from timing import bound
 
 pytestmark = mark.cluster
 LAN_VIP, VRRP_VIP = "192.0.2.100", "192.0.2.101"
+BGP_VIP, EAST_WEST_VIP = "203.0.114.1", "10.9.0.1"
 
 
 def drain(lan, host, *options):
     """Returns the outcome, whose verdict must match the exit status."""
-    done = subprocess.run([lan.binary, "drain", host, "--json", *options, "--socket", lan.socket(host)], capture_output=True, text=True)
+    done = subprocess.run([lan.binary, "drain", host, "--json", *options, "--socket", lan.socket(host)], capture_output=True, text=True, check=False)
     assert done.stdout, done.stderr
     outcome = json.loads(done.stdout)
     assert done.returncode == (0 if outcome["isSafeToStop"] else 1)
@@ -146,26 +147,57 @@ def test_a_drain_moves_what_others_can_take(lan):
         lan.ask("n1", "drain", "n9")
 
 
+def serve_by_host_bgp(lan, server, client):
+    """All hosts announce a VIP to the LAN's router. The tenant also has an east-west VIP, a published port and host egress."""
+    upstream = Path(lan.directory, "upstream.conf")
+    upstream.write_text(upstream.read_text() + "".join(
+        f"protocol bgp {{ local as 65100; neighbor {host_address(n)} as 65002; passive; ipv4 {{ import all; export none; }}; }}\n" for n in (1, 2, 3)))
+    lan.router.run("birdc", "-s", upstream.with_suffix(".sock"), "configure")
+    lan.apply({"tenants": {"routed": {
+        "pools": {"www": {"members": [server.addresses[4]]}},
+        "bridges": {"b4": {"subnet": subnets(4), "ports": {vm.name: vm.port for vm in (server, client)}}},
+        "routers": {"gw": {
+            "links": ["b4"], "outside": "hosts", "publish": [{"port": 81, "pool": "www", "target": PORT}],
+            "vips": [{"address": EAST_WEST_VIP, "port": PORT, "pool": "www"}],
+            "hostBgp": {"as": 65002, "peers": [{"address": ROUTER[4], "as": 65100}]}}},
+        "vips": {"bgp": {"router": "gw", "address": BGP_VIP, "port": PORT, "pool": "www", "publish": True, "announce": True}},
+    }}})
+    await_routes_to_vip(lan)
+    answers(server.name, lan.far, BGP_VIP, PORT)
+
+
+def await_routes_to_vip(lan):
+    wait_until(lambda: sh(lan.router, f"ip route show {BGP_VIP}").count("via") == 3, "routes through all hosts", 60 * SLOWNESS, pause=0.1)
+
+
 @mark.long
 @mark.needs("bird")
 def test_hosts_reboot_in_turn_without_a_failed_request(lan):
     site = GatewaySite(lan)
-    member = VM(lan, "member", "n3", 3, 11, security="web")
+    member, server, client = VM(lan, "member", "n3", 3, 11, security="web"), VM(lan, "server", "n1", 4, 11), VM(lan, "client", "n2", 4, 12)
     serve_on_lan(lan, [member])
-    workloads = {"shop/b1/server1": site.servers[0], "shop/b2/server2": site.servers[1], "web/b3/member": member}
+    serve_by_host_bgp(lan, server, client)
+    workloads = {"shop/b1/server1": site.servers[0], "shop/b2/server2": site.servers[1], "web/b3/member": member,
+                 "routed/b4/server": server, "routed/b4/client": client}
+    paths = {"LAN VIP": (lan.far, LAN_VIP, PORT), "hostBgp VIP": (lan.far, BGP_VIP, PORT), "east-west VIP": (client.place, EAST_WEST_VIP, PORT)}
     moved = set()
-    with steady_clients({**site.paths, "LAN VIP": (lan.far, LAN_VIP, PORT)}):
-        for host, refuge in ("n1", "n2"), ("n2", "n3"), ("n3", "n1"):
-            outcome = drain(lan, host)
-            moved |= kinds(outcome["moved"])
-            assert not outcome["remaining"] and host not in site.next_hops()
-            for path in outcome["workloads"]:
-                workloads[path].migrate(lan, path, refuge)
-            assert drain(lan, host)["isSafeToStop"]
-            reboot(lan, host)
+    with steady_clients(site.paths | paths):
+        for host, refuge in ("n1", "n3"), ("n2", "n1"), ("n3", "n2"):
+            # These two use a host's own address, so it must be another host's.
+            sender = client if client.host != host else server
+            own = {"published port": (lan.far, lan.places[refuge].address, 81), "host egress": (sender.place, FAR[4], 80)}
+            with steady_clients(own):
+                outcome = drain(lan, host)
+                moved |= kinds(outcome["moved"])
+                assert not outcome["remaining"] and host not in site.next_hops()
+                for path in outcome["workloads"]:
+                    workloads[path].migrate(lan, path, refuge)
+                assert drain(lan, host)["isSafeToStop"]
+                reboot(lan, host)
             assert host not in site.next_hops()
             lan.ask(host, "undrain", host)
             wait_until(lambda: site.next_hops() == ("n1", "n2"), "routes through both gateways", 60 * SLOWNESS, pause=0.1)
+            await_routes_to_vip(lan)
             wait_until(lambda host=host: lan.ask(host, "status", "--strict"), "a healthy cluster", 60 * SLOWNESS)
     assert moved >= {"vip", "uplink", "segment"}
 

@@ -61,7 +61,12 @@ struct InterfaceEndpoints {
                 ($0.base.port(at: place), try $0.connect(place, request, isPresent: node.isPresent))
             }
             // Only now, because until then the name may have had the port of an earlier guest.
-            if request.keep == 0 { try await mark(place.interface) }
+            if request.keep == 0 {
+                if let former = node.reports.agent.topology.port(at: place), former.path != port.path {
+                    _ = await node.wait(for: node.replica.state.topology.revision, seconds: 2)
+                }
+                try await mark(place.interface)
+            }
             let leg = old?.owner == HostLeg.owner && old?.path == port.path ? old : nil
             var settings = try await node.settle(port, replacing: leg)
             // Plugins of version 0.3.0 name no container, and refuse fields that they don't know.

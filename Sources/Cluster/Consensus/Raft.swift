@@ -304,7 +304,9 @@ package struct Raft: Sendable {
 
     /// Ticks until the next one that may have an effect. Valid only directly after a tick, and until any other input.
     package var quietTicks: Int {
-        guard role == .leader else { return mayCampaign || leader != nil ? max(1, electionTimeout - elapsed) : options.electionTicks }
+        guard role == .leader else {
+            return mayCampaign || leader != nil ? max(1, electionTimeout - elapsed) : options.electionTicks
+        }
         if members.list.contains(where: { $0.role == .joining }) || progress.keys.contains(where: lacksCommit) {
             return 1
         }

@@ -19,6 +19,7 @@ package struct DuplicateAddresses: Sendable {
 
     private var displaced: [Displaced] = []
 
+    private static let limit = 1024
     private var lastCall: UInt64 = 0
     private let host: String
 
@@ -34,6 +35,8 @@ package struct DuplicateAddresses: Sendable {
             guard let port = fabric.port(row.port).flatMap({ topology.ports[fabric.path($0)] }),
                 port.host == host
             else { continue }
+            displaced.removeAll { $0.port == port.tunnelKey && $0.address == row.address }
+            if displaced.count >= Self.limit { break }
             let ends = now + UInt64(row.lease.seconds) * 1_000_000_000
             displaced.append(
                 Displaced(

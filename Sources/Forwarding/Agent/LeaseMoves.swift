@@ -61,7 +61,11 @@ package struct LeaseMoves {
     /// Under a reused name, a row of a host that has applied the change first is already the new port's. Such rows are
     /// therefore left to the host that wrote them, unless a host is missing.
     package func apply(to state: StateTable, areAllHostsUp: Bool, now: UInt64) -> NewLogEntries {
-        let rows = state.givenAddresses.filter { $0.ends > now }
+        // Most ports have no lease, and need no search of the table.
+        let leasing = Set(moves.map(\.from)).filter { port in
+            [AddressFamily.ipv4, .ipv6].contains { state.leasedAddress(at: port, family: $0) != nil }
+        }
+        let rows = leasing.isEmpty ? [] : state.givenAddresses.filter { $0.ends > now && leasing.contains($0.port) }
         // Of a port's rows with one stamp, the first counts as its latest.
         let byPort = Dictionary(grouping: rows.filter { $0.lease.client != 0 }.sorted { $0.ends > $1.ends }, by: \.port)
         var entries = NewLogEntries()

@@ -35,6 +35,11 @@ extension StateTable {
                 return (address, bridge, Lease(client: try reader.number(), seconds: try reader.number()), port, 0)
             }
         }
+        let subnets = Dictionary(topology.bridges.values.map { (Tag.bridge($0.path), $0.dhcp) }) { $1 }
+        for (index, row) in rows.enumerated() {
+            guard let subnet = subnets[row.bridge]?.first(where: { $0.subnet.contains(row.address) }) else { continue }
+            rows[index].lease.seconds = Lease.restoredSeconds(for: subnet.lease)
+        }
         for bridge in topology.bridges.values {
             guard let seconds = bridge.dhcp.map(\.lease).max() else { continue }
             let tag = Tag.bridge(bridge.path)

@@ -13,6 +13,9 @@ package struct Lease: Sendable, Hashable {
     /// While a bridge has a lease of this address, it may have workloads whose leases are unknown, as after a restore.
     package static let uncertaintyMark = Prefix.all(.ipv4).address
 
+    /// The lifetime that marks a lease from a snapshot, until its client shows that it still has the address.
+    package static func restoredSeconds(for seconds: UInt32) -> UInt32 { seconds + 1 }
+
     /// Whether a client has been given the address.
     package var isGranted: Bool { client != 0 && seconds != Self.probeSeconds }
 

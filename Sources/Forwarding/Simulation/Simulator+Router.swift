@@ -100,9 +100,9 @@ extension Simulator {
         }
         if destination.high >> 48 == 0 { verdict.mask.includeDestination(prefix: 128) }
         let isLinkLocal = top >> 6 == 0xfe80 >> 6 || destination.high >> 54 == 0xfe80 >> 6
-        if isLinkLocal, !fabric.owns(port, destination) {
+        if isLinkLocal {
             verdict.mask.includeDestination(prefix: 128)
-            return drop(.linkLocal, at: index)
+            if !fabric.owns(port, destination) { return drop(.linkLocal, at: index) }
         }
         if fabric.owns(port, destination), routerND(index, port) { return }
         route(destination, root: router.root6, index, port, router, packet)

@@ -195,7 +195,9 @@ package struct DockerDriver: Sendable {
                 && (port.binding == reservation || !node.isPresent(port.interface ?? ""))
                 && (wanted == nil || port.addresses.contains { $0.address == wanted })
         }
-        if let own = candidates.first(where: { wanted != nil || $0.mac == mac }) { return own }
+        if let own = candidates.first(where: { wanted != nil || $0.mac == mac }) {
+            return request.security.isEmpty || request.security == own.security ? own : nil
+        }
         guard topology.port(at: reservation) == nil else { return nil }
         // A fixed address is hardly the one that follows from its port's MAC.
         let stored = node.replica.state.topology

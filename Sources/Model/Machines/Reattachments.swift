@@ -33,8 +33,10 @@ package struct Reattachments: Sendable, Equatable {
     }
 
     /// Adds the changes that still apply to a transaction.
-    package func commit(in edit: inout TopologyEdit) {
-        let changes = validChanges(to: edit.base)
+    ///
+    /// - Parameter isRefused: whether the cluster has refused them, so that only the former interfaces are given up.
+    package func commit(in edit: inout TopologyEdit, isRefused: Bool = false) {
+        let changes = isRefused ? changes(to: edit.base).map(Self.fallback) : validChanges(to: edit.base)
         for change in changes { edit.delete(change.old.key) }
         for change in changes { edit.put(change.new) }
     }
@@ -125,9 +127,22 @@ package struct Reattachments: Sendable, Equatable {
     private func validChanges(to stored: Topology) -> [Change] {
         let all = changes(to: stored)
         if Self.isValid(all, in: stored) { return all }
-        return all.reduce(into: []) { valid, change in
-            if Self.isValid(valid + [change], in: stored) { valid.append(change) }
+        var valid = all.map(Self.fallback)
+        for (index, change) in all.enumerated() {
+            var tried = valid
+            tried[index] = change
+            if Self.isValid(tried, in: stored) { valid = tried }
         }
+        return valid
+    }
+
+    /// A guest that can't have its new interface must not keep the old one, which may be another guest's by now.
+    private static func fallback(for change: Change) -> Change {
+        var port = change.old
+        if port.interface != change.new.interface, !PortCollector.isContainerName(port.interface ?? "") {
+            port.advance()
+        }
+        return (change.old, port)
     }
 
     private static func apply(_ changes: [Change], to stored: Topology) -> Topology {

@@ -3,7 +3,23 @@
 import subprocess
 import time
 
-from rack import INSTALL, SERVE, TINY, address, boot, check, documented, domain, each, finish, found, ports, prepare, serves, wait_for
+from rack import (
+    INSTALL,
+    SERVE,
+    TINY,
+    address,
+    boot,
+    check,
+    documented,
+    domain,
+    each,
+    finish,
+    found,
+    ports,
+    prepare,
+    serves,
+    wait_for,
+)
 
 DOCKER = "docker run -d --restart always --stop-signal KILL"
 SERVICES = "selvage docker containerd libvirtd"

@@ -185,6 +185,14 @@ private struct LeaseWorld {
             }
         }
         for workload in workloads { try announce(workload) }
+        // Nobody takes a confirmed lease by ARP.
+        guard let victim = workloads.first, var other = workloads.last, other.mac != victim.mac,
+            let tag = port(of: victim, in: topology).map({ Wire.Tag.port($0.path) }),
+            let own = hosts[0].state.leasedAddress(at: tag, family: .ipv4), own == victim.address
+        else { return }
+        other.address = own
+        try announce(other)
+        if hosts[0].state.leasedAddress(at: tag, family: .ipv4) != own { fault = "\(own) was taken by ARP" }
     }
 
     private mutating func announce(_ workload: Workload, operation: UInt16 = 1) throws {

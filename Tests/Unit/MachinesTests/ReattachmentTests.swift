@@ -90,6 +90,14 @@ import Wire
         }
     }
 
+    @Test mutating func `a swap of interfaces holds although the majority has taken another workload's MAC`() throws {
+        let mac = "02:00:00:00:00:09"
+        #expect(try connect("vnet0", guest("two")) && connect("vnet1", guest("one")))
+        #expect(try connect("c2", Self.container.merging(["mac": .string(mac)])))
+        stored.ports[path("idle")]?.mac = try #require(MACAddress(mac))
+        #expect(["vnet0", "vnet1", "c2"].map { local.port(at: place($0))?.path.name } == ["two", "one", nil])
+    }
+
     @Test mutating func `the majority wins`() throws {
         #expect(try connect("c2", Self.container) && connect("vnet7", guest("one")) && connect("vnet8", guest("two")))
         stored.ports[path("www")]?.security = ["db"]

@@ -16,6 +16,7 @@ import Wire
     /// Only the API has these.
     private static let bindingKeys = [
         "next", "keep", "published", "container", "novaMetadata", "originalName", "guest", "hostRoutes", "origin",
+        "drained",
     ]
 
     init() throws {
@@ -40,6 +41,7 @@ import Wire
         var resource = try NeutronResource(name: "state", ["serial": .integer(1)])
         resource.password = "s3cret"
         topology.bridges[key.path]?.relaysMetadata = true
+        topology.hosts["h1"]?.isDrained = true
         topology[resource.key] = TopologyObject(resource)
         self.topology = topology
     }

@@ -63,6 +63,7 @@ extension Replica {
         let outcome = await write(from: .local) { draft in draft.edit { pending.commit(in: &$0) } }
         if case .refused(.rejected(_, let problems)) = outcome {
             Log.ports.warning("the cluster refuses reattached ports: \(problems.first?.reason ?? "they are invalid")")
+            try await write(from: .local) { draft in draft.edit { pending.commit(in: &$0, isRefused: true) } }.get()
         } else {
             try outcome.get()
         }

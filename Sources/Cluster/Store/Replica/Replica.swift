@@ -184,6 +184,7 @@ package final class Replica: @unchecked Sendable {  // mutable state is confined
         transport.onConnected = { [unowned self] _ in retrySubmissions() }
         transport.onCheck = { [unowned self] node, bytes in answerCheck(of: node, bytes) }
         try await loop.submit { [self] in
+            leaderSeen = .now()
             follow(stateApplier.state)
             return transport.listener.listen(host: configuration.listen.host, port: configuration.listen.port)
         }

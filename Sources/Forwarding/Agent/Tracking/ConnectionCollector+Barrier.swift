@@ -144,7 +144,8 @@ extension ConnectionCollector {
     /// - Parameter isOutdated: whether a record may lag behind its entry.
     /// - Parameter isEarly: whether the other hosts have yet to answer.
     private func restore(
-        _ zones: [UInt16: UInt32], isClosed: Bool, isEarly: Bool = false, now: UInt64, isOutdated: (StoredRecord) -> Bool
+        _ zones: [UInt16: UInt32], isClosed: Bool, isEarly: Bool = false, now: UInt64,
+        isOutdated: (StoredRecord) -> Bool
     ) {
         withBatch(now) { batch in
             let zoneOfPort = batch.view.zonesByTrackingID(zones.keys)

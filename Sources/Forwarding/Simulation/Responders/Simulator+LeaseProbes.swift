@@ -39,16 +39,36 @@ extension Simulator {
             fabric.neighbor(bridge: port.device, vlan: 0, address: address)?.port != index,
             !fabric.isAllowed(address, on: port.device)
         else { return }
-        let isProbed = state.lease(of: address, bridge: bridge.tag)?.seconds == Lease.probeSeconds
-        guard isProbed && key.ipProtocol == 2 || state.port(leasing: address, bridge: bridge.tag) != port.tag else {
-            return
+        let (tag, seconds) = (bridge.tag, network.subnet.lease)
+        let restoredSeconds = Lease.restoredSeconds(for: seconds)
+        var own = Lease(
+            client: Lease.identity(of: key.etherSource, .ipv4, at: port.sentChain >= 0 ? port.tag : nil) | 1,
+            seconds: seconds)
+        if let known = state.lease(of: address, bridge: tag) {
+            guard let holder = state.port(leasing: address, bridge: tag) else { return }
+            if known.seconds == Lease.probeSeconds {
+                if holder == port.tag, key.ipProtocol != 2 { return }
+            } else if holder == port.tag {
+                guard known.seconds == restoredSeconds else { return }
+                own.client = known.client
+            } else if known.seconds != restoredSeconds {
+                // The holder keeps its lease. Displacing the sender's raises the alarm.
+                verdict.learned += [
+                    .lease(address, bridge: tag, port: port.tag, own),
+                    .lease(address, bridge: tag, port: holder, known),
+                ]
+                return
+            }
         }
-        let client = Lease.identity(of: key.etherSource, .ipv4, at: port.sentChain >= 0 ? port.tag : nil) | 1
-        // A snapshot may have the workload's earlier address.
-        if let earlier = state.address(of: client, bridge: bridge.tag), earlier != address {
-            verdict.learned.append(.lease(earlier, bridge: bridge.tag, port: port.tag, Lease(client: 0, seconds: 1)))
+        if let other = state.address(of: own.client, bridge: tag), other != address {
+            if state.lease(of: other, bridge: tag)?.seconds == restoredSeconds {
+                // The snapshot has the workload's earlier address.
+                verdict.learned.append(.lease(other, bridge: tag, port: port.tag, Lease(client: 0, seconds: 1)))
+            } else {
+                // A second address is only held back.
+                own = Lease(client: 0, seconds: Self.declined)
+            }
         }
-        let lease = Lease(client: client, seconds: network.subnet.lease)
-        verdict.learned.append(.lease(address, bridge: bridge.tag, port: port.tag, lease))
+        verdict.learned.append(.lease(address, bridge: tag, port: port.tag, own))
     }
 }

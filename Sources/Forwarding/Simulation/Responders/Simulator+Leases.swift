@@ -23,7 +23,7 @@ extension Simulator {
     /// Maximum number of addresses to check for one machine.
     private static let lookedAt = 1024
     /// Time for which a declined address isn't leased, seconds.
-    private static let declined: UInt32 = 600
+    static let declined: UInt32 = 600
 
     private mutating func bridge(_ client: LeaseClient) -> Tag { bridgeRecords[Int(client.port.device)].tag }
 
@@ -83,7 +83,10 @@ extension Simulator {
 
     /// Leases an address to a machine, unless it is the machine's own in the topology.
     mutating func take(_ address: IPAddress, _ client: LeaseClient) {
-        if let earlier = state.address(of: client.identity, bridge: bridge(client)), earlier != address {
+        if let earlier = state.address(of: client.identity, bridge: bridge(client)), earlier != address,
+            // One MAC may have leases in several subnets.
+            client.pool.mayLease(earlier) || isDeclared(earlier, client)
+        {
             giveBack(earlier, client)
         }
         if client.own == nil { note(address, client, Lease(client: client.identity, seconds: client.seconds)) }

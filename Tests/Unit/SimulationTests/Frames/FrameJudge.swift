@@ -27,8 +27,11 @@ struct FrameJudge {
         }
     }
 
-    mutating func note(_ got: LinuxReceiver.Reading, at receiver: Station) {
-        if let source = got.source { callers[receiver.path, default: []].insert(source) }
+    mutating func note(_ got: LinuxReceiver.Reading, at receiver: Station, from sender: Station) {
+        guard let source = got.source else { return }
+        callers[receiver.path, default: []].insert(source)
+        // The addresses after NAT.
+        if let destination = got.destination { senders[[source, destination], default: []].insert(sender.path) }
     }
 
     /// The fault of a frame that a station got; `nil` if it has none.
@@ -104,9 +107,11 @@ struct FrameJudge {
             return false
         }
         // As under Linux's `ct state established`, a request counts whichever port it went to. Without port security, a
-        // machine can forge one.
+        // machine can forge one, or continue a connection in its neighbor's name.
         let requesters = sent.source.flatMap { senders[[asked, $0]] } ?? []
         let isGuarded = sender.group != nil && !sender.addresses.isEmpty
+        let owners = sent.source.flatMap { senders[[$0, asked]] } ?? []
+        if !isGuarded, !owners.subtracting([sender.path]).isEmpty { return false }
         return requesters.subtracting(isGuarded ? [sender.path] : []).isEmpty
     }
 

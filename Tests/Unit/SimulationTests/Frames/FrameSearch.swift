@@ -223,7 +223,7 @@ struct FrameSearch {
                 if let fault = judge.fault(got, at: receiver, sent, by: sender, isCopy: arrival.isCopy) {
                     return "\(fault), from \(sender.path) to \(receiver.path)"
                 }
-                judge.note(got, at: receiver)
+                judge.note(got, at: receiver, from: sender)
                 if arrival.isCopy { received.append((receiver, got)) }
             }
         }
