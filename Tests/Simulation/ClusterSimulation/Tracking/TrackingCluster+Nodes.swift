@@ -256,11 +256,11 @@ extension TrackingCluster {
         }
         let tables = hosts.filter { host in !lost.contains { $0 === host } }.compactMap(\.node?.table)
         if isEntry {
-            return tables.contains { table in
-                !table.records { key, record in
-                    key.tuple == tuple && record.delivered == seen && record.isOwnedByEntry
-                        && leadsToServer(record)
-                }.isEmpty
+            // A host that lags may have an equal record of the predecessor, whose end the others know.
+            let copies = tables.flatMap { $0.records { key, _ in key.tuple == tuple } }
+            return Dictionary(grouping: copies, by: \.key).values.contains { versions in
+                guard let record = versions.max(by: { $0.stamp < $1.stamp })?.value else { return false }
+                return record.delivered == seen && record.isOwnedByEntry && leadsToServer(record)
             }
         }
         func describes(_ life: ConnectionLife) -> Bool {
