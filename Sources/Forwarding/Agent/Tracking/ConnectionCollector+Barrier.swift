@@ -203,6 +203,10 @@ extension ConnectionCollector {
     private func rank(of record: StoredRecord, isOutdated: Bool) -> Int {
         let claim = state.record(EntryKey(owner: record.value.server, record.value.delivered))?.value
         if let claim, claim.isClaim, claim.claimant == record.value.claimant { return 3 }
+        // A crash may have taken a reservation's rows, and brought back those of an earlier connection to another server.
+        if record.value.label.isReservation, record.value.translated.destination != record.value.delivered.destination {
+            return 0
+        }
         if record.value.phase.isAnswered { return 2 }
         guard isOutdated else { return 0 }
         // The owner of a half-closed connection may have missed its end, so the newer record wins against that.
