@@ -1,7 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
+import Agent
 import Consensus
 import Endpoints
 import Fields
+import FlowState
 import Foundation
 import Founding
 import Machines
@@ -27,6 +29,9 @@ func fuzzStore(_ kind: UInt8, _ bytes: [UInt8]) {
         let content = Array("SELVSNAP".utf8) + bytes
         _ = try? SnapshotFile.decode(content + Cryptography.sha256(content))
         _ = try? SnapshotFile.check(content + Cryptography.sha256(content))
+        _ = try? SnapshotFile.leases(in: content + Cryptography.sha256(content))
+        try? StateTable().restoreLeases(bytes, of: Topology(), now: 1)
+        _ = (try? Reattachments(host: "h1", bytes: bytes))?.applied(to: Topology())
     case 4: fuzzState(bytes)
     case 5:
         let text = String(decoding: bytes, as: UTF8.self)

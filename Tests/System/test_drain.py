@@ -112,6 +112,7 @@ def reboot(lan, host):
     power_down(lan, host)
     witness = next(iter(lan.processes))
     wait_until(lambda: f"{host}: its node isn't responding" in lan.ask(witness, "status"), f"the absence of {host}", 30 * SLOWNESS)
+    assert f"drained: {host}" in lan.ask(witness, "status")
     subprocess.run(["ip", "link", "set", f"to-{host}", "up"], check=True)
     lan.start(host)
 
@@ -128,7 +129,7 @@ def test_a_drain_moves_what_others_can_take(lan):
     assert {"vip", "leadership"} <= kinds(outcome["moved"])
     assert (outcome["remaining"], outcome["workloads"], outcome["isSafeToStop"]) == ([], ["web/b3/member1"], False)
     assert all(ask(lan.far, LAN_VIP, PORT).startswith("member3") for _ in range(8))
-    assert "drained: n1" in lan.ask("n2", "status", "--strict")
+    assert "drained: n1" in lan.ask("n2", "status", "--strict") and "drained: false -> true" in lan.ask("n2", "history")
 
     # Neither a manifest nor a restart ends the drain, and the last member keeps serving.
     lan.apply({"hosts": {"n1": {}}, "tenants": {}})

@@ -18,6 +18,7 @@ SEARCH = Script("Cluster/host_search.py")
     case("Cluster/vips.py", "many", name="vips-many", REAL_ROOT=1, marks=[mark.long, mark.timing, mark.heavy, mark.needs("root")]),
     *(case("Cluster/vips.py", scene, name=f"vips-{scene}", marks=[mark.long]) for scene in ("inside", "published", "objects", "learner", "bgp", "health")),
     case("Cluster/adoption.py"),
+    case("Cluster/adoption.py", "without_quorum", name="adoption-without-quorum", marks=[mark.long]),
     case("Cluster/adoption.py", "search", "many", name="adoption-at-scale", ROUNDS=200, marks=[mark.long, mark.heavy]),
     *(case("Cluster/moves.py", scene, name=scene, marks=[mark.long])
       for scene in ("encrypted_lease", "ipv6_prefix", "reboot", "own_tunnel_address", "clone")),

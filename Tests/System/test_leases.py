@@ -89,6 +89,7 @@ def test_a_restored_cluster_offers_no_address_in_use(lan, work):
         vm.lease()
     answers("vm1", lan.far, host_address(1), 2200)
     lan.ask("n1", "cluster", "snapshot", "save", work / "backup.snap")
+    assert json.loads(lan.run("cluster", "snapshot", "inspect", work / "backup.snap", "--json"))["leases"] == "2"
     # The snapshot lacks these.
     for vm in vms[2:5]:
         vm.lease()

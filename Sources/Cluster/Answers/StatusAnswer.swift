@@ -15,8 +15,8 @@ package struct StatusAnswer: Codable, Sendable {
     package var uptimeSeconds: Double
     /// How often the node has crashed on this host. Nodes before 0.6.0 have no such field.
     package var crashes: Int?
-    /// Set while the host is drained.
-    package var isDrained: Bool?
+    /// All drained hosts, also those that are off; `nil` if there is none.
+    package var drainedHosts: [String]?
     package var ports: [Binding]
     /// Ports whose machines are about to move here, and whose interfaces work. Nodes before 0.4.0 have no such list.
     package var awaited: [String]?

@@ -97,5 +97,6 @@ package struct LeaseMoves {
 extension Port {
     fileprivate func hasAddress(of family: AddressFamily) -> Bool { addresses.contains { $0.address.family == family } }
 
-    fileprivate var parkedLeases: Tag { Tag(bits: mix(stableHash(originalPath), mac.bits | 1 << 60)) }
+    /// Stands for the port in its parked leases.
+    package var parkedLeases: Tag { Tag(bits: mix(stableHash(originalPath), mac.bits | 1 << 60)) }
 }

@@ -6,6 +6,7 @@ import Fields
 import Founding
 import Glibc
 import Store
+import Wire
 
 /// Commands for snapshots and recovery.
 extension ClusterCommand {
@@ -61,8 +62,12 @@ extension ClusterCommand {
             @Argument(help: "The snapshot file, or - for standard input.") var file: String
 
             func perform() async throws {
-                let (state, summary) = try SnapshotFile.decode(try FileArgument.read(file))
+                let bytes = try FileArgument.read(file)
+                let (state, summary) = try SnapshotFile.decode(bytes)
+                // The saved leases begin with their number.
+                var leases = ByteReader(try SnapshotFile.leases(in: bytes))
                 let rows = [
+                    "leases": "\(leases.isAtEnd ? 0 : try leases.count())",
                     "cluster": "\(state.cluster?.name ?? "") (\(summary.cluster))",
                     "revision": "\(summary.revision)",
                     "index": "\(summary.info.position.index)", "term": "\(summary.info.position.term)",

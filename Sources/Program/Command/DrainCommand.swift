@@ -42,6 +42,7 @@ struct DrainCommand: ReportingCommand {
     private static let successorWait = Duration.seconds(5)
 
     func validate() throws {
+        if !isValidName(host) { throw ValidationError("HOST must be the name of a host; selvage get hosts lists them") }
         if waitSeconds < 0 { throw ValidationError("--wait-seconds must not be negative") }
     }
 
@@ -55,7 +56,7 @@ struct DrainCommand: ReportingCommand {
         }
         var after = before
         if dryRun { after.roles.removeAll(where: \.canMove) } else { after = try await awaitHandOver() }
-        let cluster: ClusterAnswer = try await client.value("GET", "/v1/cluster")
+        let cluster = try await settledCluster()
         let voters = cluster.nodes.filter { $0.role == "voter" }
         let losesQuorum = cluster.failureTolerance == 0 && voters.contains { $0.name == host }
         let outcome = Outcome(
@@ -67,6 +68,16 @@ struct DrainCommand: ReportingCommand {
             isSafeToStop: after.roles.isEmpty && after.workloads.isEmpty && !(losesQuorum && voters.count >= 3))
         try output.show(outcome) { show(outcome) }
         if !outcome.isSafeToStop { throw ExitCode(ExitStatus.failed) }
+    }
+
+    /// A new leader needs a moment to hear from all voters.
+    private func settledCluster() async throws -> ClusterAnswer {
+        let deadline = ContinuousClock.now + (dryRun ? .zero : .seconds(2))
+        while true {
+            let cluster: ClusterAnswer = try await client.value("GET", "/v1/cluster")
+            if cluster.failureTolerance > 0 || cluster.nodes.count < 3 || .now >= deadline { return cluster }
+            try await Task.sleep(for: .milliseconds(100))
+        }
     }
 
     private func roles() async throws -> HostRoles {
@@ -125,6 +136,8 @@ struct UndrainCommand: ReportingCommand {
         discussion: """
             BGP routes, Ethernet segments and pool members return within seconds. LAN VIPs, health checks and Raft \
             leadership stay where they are.
+
+                selvage undrain h2
 
             \(ExitStatus.help)
             """)

@@ -255,4 +255,22 @@ def many(lan):
     check(f"and release them after {time.monotonic() - began:.0f} s", "sel-r" not in sh(lan.hosts[0], "ip -brief link"))
 
 
-main(life, identity, search, on_request=[many])
+def without_quorum(lan):
+    build(lan, 2)
+    web, client = Guest(lan, 100, "web", "n1").start(), Guest(lan, 101, "client", "n1", container=True).start()
+    first, _ = web.lease(), client.lease()
+    lan.kill("n2")
+    lan.alarm("n1", "leader", "leader")
+    web.stop()
+    lan.restart("n1")
+    Guest(lan, 102, "new", "n1").start()
+    web.firewall = True
+    web.start()
+    check("a guest starts again without quorum", web.lease() == first and answers("web", client.place, first, 80))
+    until(lambda: any("no quorum" in alarm["cause"] for alarm in lan.alarms("n1", "host-bridge")), "a new guest's alarm names the cause")
+    lan.start("n2")
+    until(lambda: "new" in ports(lan) and ports(lan)["web"]["guest"].get("interface") == "fwpr100p0", "both are stored when quorum returns")
+    check("the guest still serves", answers("web", client.place, first, 80))
+
+
+main(life, identity, search, on_request=[many, without_quorum])

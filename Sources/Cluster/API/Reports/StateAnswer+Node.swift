@@ -103,7 +103,11 @@ extension StateAnswer.Lease {
         let now = monotonicNanoseconds()
         return topology.bridges.keys.filter(isMeant).sorted().flatMap { bridge -> [Self] in
             guard let leases = given[.bridge(bridge)] else { return [] }
-            let ports = Dictionary(topology.ports.ports(of: bridge).map { (Wire.Tag.port($0.path), $0.path) }) { $1 }
+            let ports = Dictionary(
+                topology.ports.ports(of: bridge).flatMap {
+                    [(Wire.Tag.port($0.path), $0.path), ($0.parkedLeases, $0.path)]
+                }
+            ) { $1 }
             return leases.sorted { $0.address < $1.address }.map { lease in
                 Self(
                     bridge: "\(bridge)", address: "\(lease.address)",

@@ -27,7 +27,8 @@ extension StatusAnswer {
         let links = (try? LinkCache.links()) ?? []
         let down = Set(links.filter { $0.flags & UInt32(IFF_RUNNING) == 0 }.map(\.name))
         let topology = agent.topology
-        if topology.isDrained(agent.host) { isDrained = true }
+        let drained = topology.hosts.values.filter(\.isDrained).map(\.name).sorted()
+        drainedHosts = drained.isEmpty ? nil : drained
         // The node creates egress links itself, and raises an alarm if it can't.
         let bindings = agent.bindings().filter { binding in
             !binding.port.isOutside || links.contains { $0.name == binding.interface }

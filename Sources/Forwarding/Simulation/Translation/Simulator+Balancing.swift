@@ -128,7 +128,9 @@ extension Simulator {
         // The member is down: draw again, so that the others share its load by weight.
         for attempt in 1...Self.draws {
             let other = draw(pool, mix(hash, 0xd12a_0000_0000_0025 &+ UInt64(attempt)))
-            if isHealthy(other, pool, own, place) { return (other, "instead of \(name(first)), which is down") }
+            if isHealthy(other, pool, own, place) {
+                return (other, "instead of \(name(first)), which is down or drained")
+            }
         }
         let start = Int(hash % UInt64(pool.acceptingCount))
         for step in 0..<pool.acceptingCount {

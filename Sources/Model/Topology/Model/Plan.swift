@@ -91,6 +91,9 @@ package struct Plan: Sendable, Equatable {
         {
             changes.append("mac: \(before.macOrigin) -> \(after.macOrigin)")
         }
+        if let before = before.as(Host.self), let after = after.as(Host.self), before.isDrained != after.isDrained {
+            changes.append("drained: \(before.isDrained) -> \(after.isDrained)")
+        }
         // Rules that only change places.
         if changes.isEmpty { changes = ["order: \(after.content.labels.joined(separator: ", "))"] }
         return changes

@@ -46,9 +46,12 @@ struct StatusSummary {
     }
 
     private var drained: [String] {
-        let hosts = answers.filter { $0.isDrained == true }.map(\.host)
+        let hosts = answers.max { $0.revision < $1.revision }?.drainedHosts ?? []
         return hosts.isEmpty
-            ? [] : ["drained: \(brevity.list(hosts)); after the maintenance: selvage undrain \(hosts[0])"]
+            ? []
+            : [
+                "drained: \(brevity.list(hosts)); after the maintenance: selvage undrain \(hosts.count == 1 ? hosts[0] : "HOST")"
+            ]
     }
 
     private var stale: [String] {
