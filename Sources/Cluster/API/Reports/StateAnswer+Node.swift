@@ -103,15 +103,14 @@ extension StateAnswer.Lease {
         let now = monotonicNanoseconds()
         return topology.bridges.keys.filter(isMeant).sorted().flatMap { bridge -> [Self] in
             guard let leases = given[.bridge(bridge)] else { return [] }
-            let ports = Dictionary(
-                topology.ports.ports(of: bridge).flatMap {
-                    [(Wire.Tag.port($0.path), $0.path), ($0.parkedLeases, $0.path)]
-                }
-            ) { $1 }
+            var ports: [Wire.Tag: String] = [:]
+            for port in topology.ports.ports(of: bridge) {
+                (ports[.port(port.path)], ports[port.parkedLeases]) = ("\(port.path)", "formerly \(port.path)")
+            }
             return leases.sorted { $0.address < $1.address }.map { lease in
                 Self(
                     bridge: "\(bridge)", address: "\(lease.address)",
-                    port: ports[lease.port]?.description ?? "a deleted port",
+                    port: ports[lease.port] ?? "a deleted port",
                     isTaken: lease.lease.client != 0, leftSeconds: seconds(now, lease.ends))
             }
         }
