@@ -160,7 +160,7 @@ extension StateTable {
         for record in candidates {
             if record.key.isEnded(record.value, endings.ends) {
                 _ = entries.forget(record.key, now: now)
-            } else {
+            } else if !record.key.hasLostWorkload(record.value, endings.ends) {
                 spared.formUnion(record.reservedRows)
             }
         }

@@ -49,7 +49,12 @@ extension EntryKey: LearnedKey {
     }
 
     /// An end that has its port's own address ends only with that port. Another workload may have the same address.
-    package func isEnded(_ value: EntryRecord, _ ends: (IPAddress, IPAddress, _ zone: Tag) -> Bool) -> Bool {
+    /// The record of a closed connection stays: other hosts may need it to replace an earlier one with another server.
+    func isEnded(_ value: EntryRecord, _ ends: (IPAddress, IPAddress, _ zone: Tag) -> Bool) -> Bool {
+        !value.phase.hasEnded && hasLostWorkload(value, ends)
+    }
+
+    package func hasLostWorkload(_ value: EntryRecord, _ ends: (IPAddress, IPAddress, _ zone: Tag) -> Bool) -> Bool {
         var owned: [(address: IPAddress, port: Tag)] = []
         if value.traits.contains(.clientOwnsAddress) { owned.append((tuple.source, owner)) }
         if value.traits.contains(.serverOwnsAddress) { owned.append((value.delivered.destination, value.server)) }

@@ -256,7 +256,7 @@ package final class ConnectionCollector: Sendable {
                     {
                         return remove(entry, &batch)
                     }
-                    if EntryKey(owner: fabric.trackingID(of: port), entry.tuple).isEnded(record, ended.ends) {
+                    if EntryKey(owner: fabric.trackingID(of: port), entry.tuple).hasLostWorkload(record, ended.ends) {
                         remove(entry, &batch)
                     } else if record.path.rows(after: entry.tuple).contains(where: {
                         ended.ends($0.tuple, server: $0.server, in: $0.zone)
