@@ -263,8 +263,10 @@ package final class FlowWorld {
         }
         let messages = node.notes.messages.withLock { take(&$0) }
         for message in messages {
-            if bugs.contains(.newsIsIgnored), case .invalidate = message { continue }
-            node.thread.post(message)
+            switch message {
+            case .invalidate, .unknown: if !bugs.contains(.newsIsIgnored) { node.thread.post(message) }
+            default: node.thread.post(message)
+            }
         }
         if !messages.isEmpty { events.add(.wake(host, life: life), at: now + delay(5...200)) }
         if node.notes.isPending.withLock({ take(&$0) }) { events.add(.step(host, life: life), at: now + delay(5...50)) }
