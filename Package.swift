@@ -221,8 +221,8 @@ let integrationsLayer: [Target] = [
         "Integrations/KubernetesLifecycle",
         [
             "Answers", "CLinux", "CPod", "Client", "Consensus", "Controllers", "Endpoints", "Fields", "Founding",
-            "Kubernetes", "KubernetesController", "Linux", "Log", "Machines", "Manifest", "Store", "TLS", "Topology",
-            "Wire",
+            "Kubernetes", "KubernetesController", "Linux", "Log", "Machines", "Manifest", "Netlink", "Store", "TLS",
+            "Topology", "Wire",
         ], small),
     target("Integrations/Neutron", ["Fields", "Machines", "Topology", "Wire"], small),
     target(

@@ -34,8 +34,8 @@ package final class APIServer: Sendable {
     /// Uses another certificate for new connections.
     package func use(_ context: TLSContext) { tls.withLock { $0 = context } }
 
-    /// Starts both servers. Returns when they accept connections.
-    package func start(socket: String, host: String, port: Int) async throws {
+    /// Starts the servers. Returns when they accept connections.
+    package func start(socket: String, host: String, port: Int, metricsPort: UInt16? = nil) async throws {
         let endpoints = APIServer.endpoints(of: node)
         let local = APIResponder(
             endpoints, foreign: { [self] in otherEndpoint(for: $0, $1, isLocal: true) },
@@ -51,6 +51,12 @@ package final class APIServer: Sendable {
                 return caller
             })
         try await serve(at: .address(host: host, port: port), remote) { [self] in tls.withLock { $0 } }
+        if let metricsPort {
+            let metrics = APIResponder(
+                endpoints.filter { $0.path == "/metrics" }, foreign: { _, _ in nil },
+                identify: { _ in Caller(.other("the metrics port"), role: .viewer) })
+            try await serve(at: .address(host: host, port: Int(metricsPort)), metrics)
+        }
         // Last, because scripts take a reply on the socket to mean that the node is up.
         try await serve(at: .socket(socket), local)
     }

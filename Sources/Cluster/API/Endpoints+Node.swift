@@ -163,16 +163,17 @@ struct NodeEndpoints {
                 ).limited(to: call.caller.tenant).explained(in: topology)
             }
             let host = call.caller.tenant == nil ? call.query["host"] : nil
+            func owner(of address: IPAddress) -> String? {
+                let known = node.reports.agent.hostAddresses.withLock { $0 }
+                return topology.hosts.values.first {
+                    $0.tunnelAddresses.values.contains(address) || known[$0.name]?.contains(address) == true
+                }?.name
+            }
             func askOwnerOfDestination() async throws -> TraceAnswer {
                 guard host == nil, let address = try? PacketDescription(parsing: packet).destination else {
                     return try await ask(Tracer.outside, packet, host: host)
                 }
-                let known = node.reports.agent.hostAddresses.withLock { $0 }
-                if let owner = topology.hosts.values.first(where: {
-                    $0.tunnelAddresses.values.contains(address) || known[$0.name]?.contains(address) == true
-                }) {
-                    return try await ask(Tracer.outside, packet, host: owner.name)
-                }
+                if let owner = owner(of: address) { return try await ask(Tracer.outside, packet, host: owner) }
                 let port = try? PacketDescription(parsing: packet).destinationPort
                 let vips = topology.vips.published.values.filter {
                     $0.addresses.contains(address) && call.caller.tenant ?? $0.path.tenant == $0.path.tenant
@@ -197,12 +198,19 @@ struct NodeEndpoints {
                         reason: "the host doesn't publish this port for the tenant", notifiesSender: false
                     ).description
             }
+            if let onward = answer.onward.take(), let address = try? PacketDescription(parsing: onward).destination,
+                let rest = try? await ask(Tracer.outside, onward, host: owner(of: address) ?? answer.host),
+                rest.steps.count > 1
+            {
+                answer.append(rest)
+            }
             // Continue where the packet comes back from a service: at the host of that port.
             var left = answer.detours
             while !left.isEmpty, answer.next.count < NodeEndpoints.mostDetours {
                 let detour = left.removeFirst()
                 do {
-                    let next = try await ask(detour.port, "frame \(detour.frame)")
+                    var next = try await ask(detour.port, "frame \(detour.frame)")
+                    next.onward = nil
                     answer.next.append(next)
                     left += next.detours
                 } catch let error as APIError where error.status == 422 { continue }

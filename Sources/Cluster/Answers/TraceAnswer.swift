@@ -22,6 +22,8 @@ package struct TraceAnswer: Codable, Sendable {
     package var origins: [String]?
     /// Topic and text of what Services and policies decided.
     package var summary: [[String]]?
+    /// Between nodes only: the packet that the host sends on, which may reach a published port.
+    package var onward: String?
 
     package init(
         host: String, revision: UInt64, steps: [[String]], verdict: String, match: [[String]], flow: String,

@@ -133,7 +133,7 @@ extension Judge {
     private func finding(of tunnel: TunnelFacts, on path: PathFacts, from host: HostFacts) -> Finding? {
         let to = path.to
         let place = tunnel.remote == to ? to : "\(to) at \(tunnel.remote)"
-        let port = tunnel.encryptedPort ?? VXLAN.port
+        let port = tunnel.encryptedPort ?? tunnel.vxlanPort ?? VXLAN.port
         let use = tunnel.encryptedPort == nil ? "VXLAN" : "encrypted tunnels"
         let thing = (tunnel.isGRE ? "GRE (IP protocol 47)" : "UDP \(port) (\(use))") + " of \(place)"
         let rule = tunnel.isGRE ? "meta l4proto gre" : "udp dport \(port)"

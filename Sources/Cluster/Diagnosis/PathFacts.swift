@@ -83,6 +83,8 @@ package struct TunnelFacts: Codable, Sendable {
     package var isGRE: Bool
     /// The other host's UDP port, if the tunnel is encrypted or about to be.
     package var encryptedPort: UInt16?
+    /// `nil`: the usual port of VXLAN.
+    package var vxlanPort: UInt16?
     package var zone: String
     /// `nil` if the routes choose it.
     package var local: String?

@@ -54,13 +54,15 @@ package struct Probe: Sendable, Equatable {
     /// The packet without its IP header. The checksum of UDP is left at 0.
     ///
     /// - Parameter ports: the peer ports of both hosts.
-    package func bytes(_ carrier: Carrier, _ family: AddressFamily, ports: (from: UInt16, to: UInt16)) -> [UInt8] {
+    package func bytes(
+        _ carrier: Carrier, _ family: AddressFamily, ports: (from: UInt16, to: UInt16), vxlanPort: UInt16 = VXLAN.port
+    ) -> [UInt8] {
         let length = size - (family == .ipv4 ? 20 : 40)
         var bytes: [UInt8] = []
         switch carrier {
         case .datagram: bytes += Self.words(ports.from, ports.to, UInt16(length), 0)
         // Receivers join datagrams of one flow, so each size has a source port of its own.
-        case .vxlan: bytes += Self.words(UInt16(49_152 + size % 16_384), VXLAN.port, UInt16(length), 0)
+        case .vxlan: bytes += Self.words(UInt16(49_152 + size % 16_384), vxlanPort, UInt16(length), 0)
         case .esp:
             bytes += Self.words(UInt16(49_152 + size % 16_384), ESP.port(forPeerPort: Int(ports.to)), UInt16(length), 0)
         case .ping: bytes += Self.words(UInt16(Self.echoRequest) << 8, 0, UInt16(nonce & 0xffff), UInt16(size))

@@ -53,6 +53,7 @@ package struct Destination: Sendable {
                 var tunnel = TunnelFacts(
                     isGRE: $0.zone.encapsulation == .gre, zone: $0.zone.name, local: "\($0.local)",
                     remote: "\($0.remote)", mtu: $0.zone.underlayMTU)
+                tunnel.vxlanPort = state.topology.tunnelPort == VXLAN.port ? nil : state.topology.tunnelPort
                 if $0.zone.encrypts { tunnel.encrypt(peerPort: peer.port) }
                 return tunnel
             }
@@ -132,7 +133,8 @@ package struct Destination: Sendable {
             return nil
         }
         return ProbeTarget(
-            local: tunnel.local.flatMap { IPAddress($0) }, remote: remote, ports: (0, UInt16(clamping: peerPort ?? 0)))
+            local: tunnel.local.flatMap { IPAddress($0) }, remote: remote, ports: (0, UInt16(clamping: peerPort ?? 0)),
+            vxlanPort: tunnel.vxlanPort ?? VXLAN.port)
     }
 }
 

@@ -35,11 +35,11 @@ package struct HostSurvey: Sendable {
     }
 
     /// The ports that a node opens.
-    package static func ports(peer: Int?, api: Int?, hasVXLAN: Bool) -> [TakenPort] {
+    package static func ports(peer: Int?, api: Int?, hasVXLAN: Bool, vxlanPort: UInt16 = VXLAN.port) -> [TakenPort] {
         var ports =
             peer.map { [TakenPort(.peers, isTCP: true, port: $0), TakenPort(.peers, isTCP: false, port: $0)] } ?? []
         if let api { ports.append(TakenPort(.api, isTCP: true, port: api)) }
-        if hasVXLAN { ports.append(TakenPort(.tunnels, isTCP: false, port: Int(VXLAN.port))) }
+        if hasVXLAN { ports.append(TakenPort(.tunnels, isTCP: false, port: Int(vxlanPort))) }
         return ports
     }
 

@@ -92,7 +92,8 @@ enum ProbeSockets {
         // A host behind NAT lacks its listed address. The routes choose a source then.
         if let local = target.local { _ = withAddress(local) { bind(socket.number, $0, $1) } }
         for size in round.sizes.filter(Probe.sizes.contains).prefix(SizeSearch.roundLimit) {
-            let bytes = Probe(nonce: round.nonce, size: size).bytes(round.carrier, family, ports: target.ports)
+            let bytes = Probe(nonce: round.nonce, size: size).bytes(
+                round.carrier, family, ports: target.ports, vxlanPort: target.vxlanPort)
             let code = withAddress(target.remote) {
                 sendto(socket.number, bytes, bytes.count, 0, $0, $1) < 0 ? errno : 0
             }
@@ -128,6 +129,7 @@ struct ProbeTarget: Sendable {
     var remote: IPAddress
     /// The peer ports of both hosts.
     var ports: (from: UInt16, to: UInt16) = (0, 0)
+    var vxlanPort = VXLAN.port
 }
 
 /// The probes of one round of a search.

@@ -49,6 +49,8 @@ package final class Agent: Sendable {
         /// nanoseconds.
         var lingering: [PortPath: UInt64] = [:]
         var tunnels: [TunnelEnd: PortNumber] = [:]
+        /// The UDP port of those that use VXLAN.
+        var tunnelPort = VXLAN.port
         var tunnelProblem: String?
         var meters: [MeterUse: Meter] = [:]
         var staleMeters: [MeterNumber] = []
@@ -401,6 +403,11 @@ package final class Agent: Sendable {
 
     /// Adds and removes tunnel ports of the datapath. Returns whether any changed.
     func reconcileTunnels(_ control: inout Control) -> Bool {
+        let hasOtherPort = exchange(&control.tunnelPort, with: control.topology.tunnelPort) != control.tunnelPort
+        if hasOtherPort {
+            for number in Set(control.tunnels.filter { $0.key.encapsulation == .vxlan }.values) { removePort(number) }
+            control.tunnels = control.tunnels.filter { $0.key.encapsulation != .vxlan }
+        }
         let before = control.tunnels
         var wanted: [TunnelEnd: PortSpecification] = [:]
         for (zone, address) in control.topology.hosts[host]?.tunnelAddresses ?? [:] {
@@ -408,7 +415,7 @@ package final class Agent: Sendable {
                 wanted[TunnelEnd(encapsulation: carrier, local: address)] =
                     switch carrier {
                     case .gre: address.v4.map { .gre(local: $0) }
-                    case .vxlan: address.v4.map { .vxlan(local: $0, port: VXLAN.port) }
+                    case .vxlan: address.v4.map { .vxlan(local: $0, port: control.tunnelPort) }
                     case .esp: .esp(port: encryptedPort)
                     }
             }
@@ -426,7 +433,7 @@ package final class Agent: Sendable {
             // The kernel has one port for each encapsulation, which all tunnel ends share.
             if !control.tunnels.values.contains(number) { removePort(number) }
         }
-        if control.tunnels == before { return false }
+        if control.tunnels == before, !hasOtherPort { return false }
         limitTunnelSources(&control)
         return true
     }

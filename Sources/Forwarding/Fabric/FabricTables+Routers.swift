@@ -24,7 +24,8 @@ extension FabricTables {
         waste += Int(record.size)
         record.isEnabled = router.isEnabled
         record.prefersNear = router.prefersNear || router.bgp?.prefersNear == true
-        record.reachesLinkLocal = router.reach.contains(where: \.isLinkLocal)
+        record.reachesLinkLocal =
+            router.reach.contains(where: \.isLinkLocal) || !router.translation.nodeAddresses.isEmpty
         record.hopPort = FabricTables.hopPort(entries)
         record.inbound = policy.chain(router.filters.inbound, of: router.path.tenant)
         record.outbound = policy.chain(router.filters.outbound, of: router.path.tenant)

@@ -12,7 +12,7 @@ extension TopologyDifference {
             tags.insert(.flood(bridge: .bridge(path)))
         }
         for name in hosts { tags.insert(.host(name)) }
-        if !hosts.isEmpty { tags.insert(.tunnelEnds) }
+        if !hosts.isEmpty || !zones.isEmpty { tags.insert(.tunnelEnds) }
         for path in pools { tags.insert(.pool(path)) }
         for path in chains { tags.insert(.chain(path)) }
         for path in addressGroups {

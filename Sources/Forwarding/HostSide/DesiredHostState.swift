@@ -24,7 +24,11 @@ package struct DesiredHostState: Sendable, Equatable {
         var routed: [Prefix]
         /// Empty before ``TunnelKeys/trackingFormat``.
         var frontends: [Frontend] = []
-        /// The same, or everything if they are too many for packet rules.
+        var pods: PodNetwork?
+        /// The addresses of the pods on this host, in order.
+        var localPods: [IPAddress] = []
+        var isDedicated: Bool { pods?.settings.hasDedicatedHosts == true }
+        /// ``routed``, or everything if they are too many for packet rules.
         var inside: [Prefix] { routed.count <= Outside.mostEntries ? routed : Transit.families.map(Prefix.all) }
         var bound: String { HostInterface.name(outsideOf: router) }
     }
@@ -111,7 +115,7 @@ package struct DesiredHostState: Sendable, Equatable {
         addContainers(containers, topology)
         if isEmpty { return }
         let ends = topology.ports.vxlans.compactMap { topology.ports[$0]?.vxlan }
-        tunnelPorts = Set(ends.map(\.port) + [VXLAN.port]).sorted()
+        tunnelPorts = Set(ends.map(\.port) + [VXLAN.port, topology.tunnelPort]).sorted()
         tunnelAddresses = Set(topology.hosts.values.flatMap(\.tunnelAddresses.values))
         transit = Transit.hosts(topology.hosts.keys)[host] ?? []
         outsideMTU = topology.outsideMTU
@@ -125,10 +129,17 @@ package struct DesiredHostState: Sendable, Equatable {
         let sources = own.map(\.address).filter { address in !EgressPolicy.hostOnly.contains { $0.contains(address) } }
         let known =
             networks + router.routes.map(\.destination) + router.translation.answered.sorted().map { Prefix($0) }
-        let egress = Egress(
+        var egress = Egress(
             router: router.path, families: Set(networks.map(\.family)), reach: router.reach,
             addresses: Transit.families.flatMap { family in sources.filter { $0.family == family }.prefix(2) },
             routed: router.bgp == nil ? known : Transit.families.map(Prefix.all))
+        egress.pods = topology.podNetwork(behind: router.path, on: host)
+        if let bridge = egress.pods?.bridge {
+            egress.localPods = topology.ports(on: host) {
+                $0.owner == KubernetesCluster.owner && $0.path.device == bridge
+            }
+            .flatMap(\.addresses).map(\.address).sorted()
+        }
         egresses.append(egress)
         let pools = topology.publishedAddresses(of: router)
         for publication in router.publications where publication.isOn(host) {

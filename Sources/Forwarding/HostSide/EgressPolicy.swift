@@ -34,37 +34,57 @@ package struct EgressPolicy: Sendable, Equatable {
     /// Metadata services outside the link-local networks: of AWS, Google, Alibaba and Azure.
     private static let providers = networks(
         "fd00:ec2::/64", "fd20:ce::254/128", "100.100.100.200/32", "168.63.129.16/32")
+    private static let usualMetadata = networks("169.254.169.254/32")
 
     private(set) var entries: [Entry] = []
+    /// The routers of pods on dedicated hosts. They may use any protocol but GRE.
+    private var dedicated: Set<DevicePath> = []
 
     package init() {}
 
     /// - Parameters:
     ///   - hosts: all hosts, this one too; `nil` if they aren't known yet.
     ///   - crowding: routers beyond their share of tracked connections.
-    init(_ desired: DesiredHostState, hosts: [Exposure]?, crowding: [DevicePath]) {
-        guard let hosts else {
-            entries = [Entry(verdict: .refused("it hasn't asked the other hosts for their addresses yet"))]
-            return
-        }
+    ///   - own: all addresses of this host.
+    init(_ desired: DesiredHostState, hosts: [Exposure]?, crowding: [DevicePath], own: [IPAddress] = []) {
         // Hosts have addresses that nobody knows, as behind NAT. So no destination is safe.
         let tunnels = desired.tunnelPorts.map { PortRange($0, $0) }
         entries = [
             Entry(ipProtocol: IPProtocol.udp, ports: tunnels, verdict: .refused("the port of the hosts' tunnels"))
         ]
         entries += crowding.map { Entry(router: $0, verdict: .refused("the router has too many connections")) }
-        for egress in desired.egresses {
+        for egress in desired.egresses where hosts != nil || egress.isDedicated {
             entries += egress.reach.map {
                 Entry(
                     router: egress.router, networks: [$0.network], ipProtocol: $0.transport?.number,
                     ports: $0.ports.sorted(), verdict: .allowed)
             }
+            if egress.isDedicated { addDedicated(egress.router, own: own) }
+        }
+        guard let hosts else {
+            entries.append(Entry(verdict: .refused("it hasn't asked the other hosts for their addresses yet")))
+            return
         }
         entries.append(
             Entry(networks: Self.hostOnly + Self.providers, verdict: .refused("an address for the host alone")))
         for host in hosts { addPublished(of: host) }
         let addresses = desired.tunnelAddresses.union(hosts.flatMap(\.addresses)).sorted().map { Prefix($0) }
         if !addresses.isEmpty { entries.append(Entry(networks: addresses, verdict: .refused("an address of a host"))) }
+    }
+
+    /// Pods reach all that their node reaches. Link-local addresses count only if the node has them: clouds put their metadata
+    /// services there.
+    private mutating func addDedicated(_ router: DevicePath, own: [IPAddress]) {
+        dedicated.insert(router)
+        let metadata = Self.usualMetadata + Self.providers
+        entries.append(Entry(router: router, networks: metadata, verdict: .refused("a metadata service")))
+        let linkLocal = Set(own.filter { $0.family == .ipv4 && $0.byte(at: 0) == 169 && $0.byte(at: 8) == 254 })
+        if !linkLocal.isEmpty {
+            entries.append(Entry(router: router, networks: linkLocal.sorted().map { Prefix($0) }, verdict: .allowed))
+        }
+        entries.append(
+            Entry(router: router, networks: Self.hostOnly, verdict: .refused("an address for the host alone")))
+        entries.append(Entry(router: router, verdict: .allowed))
     }
 
     private mutating func addPublished(of host: Exposure) {
@@ -83,7 +103,11 @@ package struct EgressPolicy: Sendable, Equatable {
     }
 
     package func verdict(from router: DevicePath, to address: IPAddress, ipProtocol: UInt8, port: UInt16) -> Verdict {
-        guard Self.protocols.contains(ipProtocol) else { return .refused("neither TCP, UDP, SCTP nor ICMP") }
+        if dedicated.contains(router) {
+            if ipProtocol == IPProtocol.gre { return .refused("the protocol of the hosts' tunnels") }
+        } else if !Self.protocols.contains(ipProtocol) {
+            return .refused("neither TCP, UDP, SCTP nor ICMP")
+        }
         let entry = entries.first { entry in
             entry.router ?? router == router && entry.ipProtocol ?? ipProtocol == ipProtocol
                 && (entry.networks.isEmpty || entry.networks.contains { $0.contains(address) })

@@ -23,6 +23,7 @@ package struct HostEnvironment: Sendable, Equatable {
     package var peerAddress: IPAddress?
     /// The peer addresses of all nodes.
     package var nodeAddresses: Set<IPAddress> = []
+    package var cpus = 1
 
     package init(_ state: HostState) { self.state = state }
 }

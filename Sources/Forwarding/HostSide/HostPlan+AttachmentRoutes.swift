@@ -15,23 +15,34 @@ extension HostPlan {
                     Issue(subject: attachment.leg.boundInterface, cause: cause, remedy: remedy, isRefusal: true))
             }
             let own = attachment.settings.addresses.first { $0.address.family == network.family }
-            if let conflict = conflict(with: network, beside: attachment.leg.interface) {
-                refuse("it overlaps \(conflict)", "give selvage attach --route a network that the host doesn't use")
+            if let conflict = conflict(with: network, of: attachment) {
+                let remedy =
+                    podNetwork(of: attachment) == nil
+                    ? "give selvage attach --route a network that the host doesn't use"
+                    : "renumber that network, or give Kubernetes another Service CIDR"
+                refuse("it overlaps \(conflict)", remedy)
             } else if let gateway = own.flatMap(attachment.settings.gateway) {
                 routes[network] = gateway
             } else {
                 refuse("the bridge has no gateway of that address family", "link a router to the bridge")
             }
         }
+        // Without any route to the entry addresses, rp_filter would drop the replies of NodePorts.
+        if podNetwork(of: attachment) != nil, state.checksSources, state.exits[.ipv4] == nil {
+            let own = attachment.settings.addresses.first { $0.address.family == .ipv4 }
+            routes[Transit.entryNetwork(.ipv4)] = own.flatMap(attachment.settings.gateway)
+        }
         return routes
     }
 
-    private func conflict(with route: Prefix, beside interface: String) -> String? {
+    private func conflict(with route: Prefix, of attachment: DesiredHostState.Attachment) -> String? {
         if let reserved = EgressPolicy.hostOnly.first(where: route.overlaps) {
             return "the reserved network \(reserved)"
         }
-        for (link, addresses) in state.addresses.sorted(by: { $0.key < $1.key }) where link != interface {
-            if let own = addresses.first(where: { $0.network.overlaps(route) }) {
+        for (link, addresses) in state.addresses.sorted(by: { $0.key < $1.key }) where link != attachment.leg.interface
+        {
+            // A single address stays local whatever the route says. DNS caches take a Service's address that way.
+            if let own = addresses.first(where: { $0.network.overlaps(route) && $0.length < route.family.width }) {
                 return "\(own.network) of the interface \(link)"
             }
         }

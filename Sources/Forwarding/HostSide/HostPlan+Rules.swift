@@ -10,6 +10,7 @@ import Wire
 /// | chain | purpose |
 /// |---|---|
 /// | `early` | before reassembly and tracking: gives a packet of an egress link its zone, and its mark for others' checks of sources |
+/// | `zone` | the same zone for pods on dedicated hosts, after other programs have exempted packets from tracking |
 /// | `admit` | ``EgressPolicy``, before any translation |
 /// | `inward`, `own_inward` | translate published ports, for other computers and for the host |
 /// | `remark` | undoes others' copies of the connection mark, which would mislead reverse path filters |
@@ -26,8 +27,8 @@ extension HostPlan {
         "meta mark & \(0xff00_0000 ^ HostMark.hairpin) == \(HostMark.base) meta mark & 255 != 0"
     static let connectionMark = "ct mark & \(HostMark.connectionMask)"
     static let isPublished = "ct mark & \(HostMark.connectionMask & ~0xff) == \(HostMark.base)"
-    private static let isOutbound = "ct original zone \(EgressID.zones.lowerBound)-\(EgressID.zones.upperBound)"
-    private static let refusal = "reject with icmpx admin-prohibited"
+    static let isOutbound = "ct original zone \(EgressID.zones.lowerBound)-\(EgressID.zones.upperBound)"
+    static let refusal = "reject with icmpx admin-prohibited"
     /// Source ports for workloads' connections. Servers such as NFS trust low ones, and most UDP servers of hosts have low ones or
     /// those in between: a workload with such a port would speak for that server, and get its packets.
     private static let sourcePorts = [10_000...29_999, 61_000...65_535]
@@ -36,6 +37,7 @@ extension HostPlan {
     /// before the mangle table, where others change marks.
     private static let hooks = [
         "early": "filter hook prerouting priority -450", "admit": "filter hook prerouting priority -160",
+        "zone": "filter hook prerouting priority -250",
         "inward": "nat hook prerouting priority -101", "own_inward": "nat hook output priority -101",
         "late": "filter hook prerouting priority 200", "own": "route hook output priority -140",
         "input": "filter hook input priority -160", "forward": "filter hook forward priority -160",
@@ -83,6 +85,7 @@ extension HostPlan {
             addSteering()
             addAdmission()
             addEgressFilters()
+            addPodSourceTranslation()
             addSourceTranslation()
         }
         addForwards()
@@ -120,10 +123,17 @@ extension HostPlan {
         let (from, markByLink) = (Self.fromEgress, "iifname " + jumpByEgress(to: "mark") { "\"\($0.interface)\"" })
         for (_, id) in egresses { append("mark\(id.value)", Self.setMark(id.mark)) }
         dropLoopback(from)
-        append(
-            "early",
-            "\(from) \(hasUntranslatedReplies ? "ether saddr != \(Transit.replyMAC) " : "")ct original zone set iifname map \(set(egresses.map { "\"\($0.number.interface)\" : \($0.number.zone)" }))",
-            "\(from) \(markByLink)")
+        let isTracked = hasUntranslatedReplies ? "\(from) ether saddr != \(Transit.replyMAC)" : from
+        for isDedicated in [false, true] {
+            let zones = egresses.filter { $0.egress.isDedicated == isDedicated }.map {
+                "\"\($0.number.interface)\" : \($0.number.zone)"
+            }
+            if zones.isEmpty { continue }
+            // `notrack` has no effect on a packet that has a zone.
+            let (chain, match) = isDedicated ? ("zone", "\(isTracked) ct state != untracked") : ("early", isTracked)
+            append(chain, "\(match) ct original zone set iifname map \(set(zones))")
+        }
+        append("early", "\(from) \(markByLink)")
         append(
             "remark", "\(Self.hasEgressMark) \(Self.setMark(0))",
             "\(from) meta mark & \(HostMark.mask & ~HostMark.base) == 0 \(markByLink)")
@@ -133,6 +143,7 @@ extension HostPlan {
                 chain, "ct direction reply ct original zone " + jumpByEgress(to: "mark") { "\($0.zone)" },
                 "ct direction original \(Self.connectionMark) " + jumpByEgress(to: "mark") { "\($0.mark)" })
         }
+        addPodSteering()
         append("late", "\(from) \(Self.hasEgressMark) meta mark set meta mark | \(HostMark.hairpin)")
         append("last", "\(Self.toEgress) meta mark set 0")
     }
@@ -151,8 +162,9 @@ extension HostPlan {
     }
 
     private mutating func addAdmission() {
-        append("admit", "\(Self.fromEgress) goto from_egress")
         for (_, id) in egresses { append("reply\(id.value)", "\(Self.connectionMark) == \(id.mark) accept") }
+        addPodAdmission()
+        append("admit", "\(Self.fromEgress) goto from_egress")
         append(
             "from_egress", "ct direction original ct state established,related accept",
             // Replies have no zone, so a workload could make up one for another tenant's connection, or for the host's.
@@ -168,6 +180,8 @@ extension HostPlan {
             if !entry.ports.isEmpty { words.append("th dport \(set(entry.ports))") }
             let endings =
                 switch entry.verdict {
+                // Packets that aren't tracked have no mark to set.
+                case .allowed where egress?.egress.isDedicated == true: ["accept"]
                 // An unanswered connection is still `new`. Only its first packet may set the mark, which DNAT may replace.
                 case .allowed: ["ct status confirmed accept", "\(Self.setConnectionMark(HostMark.allowed)) accept"]
                 case .passes: ["accept"]
@@ -200,6 +214,9 @@ extension HostPlan {
             }
         }
         for chain in ["input", "forward"] {
+            for (egress, id) in egresses where egress.isDedicated {
+                append(chain, "iifname \"\(id.interface)\" accept")
+            }
             append(
                 chain, "\(from) ct direction reply accept",
                 "\(from) \(Self.connectionMark) == \(HostMark.allowed) accept",
@@ -270,6 +287,12 @@ extension HostPlan {
         append("inward", "ip daddr 127.0.0.0/8 return", "fib daddr type local jump published")
         append("own_inward", "fib daddr type local jump published")
         append("published", "ip6 daddr { ::1, fe80::/10 } return")
+        let spared = sparedListeners.compactMap { server in
+            server.address.map { "\($0) . \(server.ipProtocol) . \(server.port)" }
+        }
+        if !spared.isEmpty {
+            append("published", "ip daddr . meta l4proto . th dport \(set(Set(spared).sorted())) accept")
+        }
         for forward in network.forwards {
             let family = forward.target.family
             let ports = PortRange(forward.ports.lowerBound, forward.ports.upperBound)
@@ -324,7 +347,7 @@ extension RouteNetlink.Link {
 
 extension [Prefix] {
     /// In order, and without those that others contain: nft refuses overlaps in a set.
-    fileprivate var outermost: [Prefix] {
+    var outermost: [Prefix] {
         Set(self).filter { own in !contains { $0.length < own.length && $0.overlaps(own) } }.sorted()
     }
 }

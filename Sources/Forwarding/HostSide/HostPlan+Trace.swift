@@ -10,7 +10,7 @@ extension HostPlan {
         let (destination, port) = (request.destination, request.destinationPort)
         let isOwn = state.addresses.values.joined().contains { $0.address == destination }
         let forward = network.forward(to: destination, isOwn: isOwn, ipProtocol: request.ipProtocol, port: port)
-        guard isOwn || forward != nil else { return .otherAddress }
+        guard isOwn || forward != nil else { return followRouted(request) ?? .otherAddress }
         let service = IPProtocol.name(of: request.ipProtocol) + (port == 0 ? "" : " port \(port)")
         guard !EgressPolicy.hostOnly.contains(where: { $0.contains(destination) }),
             let forward,
@@ -45,35 +45,57 @@ extension HostPlan {
         return .published(interface: pair.bound, sent, text: text)
     }
 
-    /// The host's part in a new connection that a router sends it, in words.
+    /// The host's part in a new connection that a router sends it.
     ///
-    /// - Parameter links: indexes of the links by which the host routes its destination.
-    package func follow(_ key: FlowKey, from router: DevicePath, by links: [Int32]) -> (text: String, isDropped: Bool) {
-        let destination = key.ipDestination
-        let port = key.destinationPort
+    /// - Parameters:
+    ///   - links: indexes of the links by which the host routes its destination.
+    ///   - source: the host's own source address toward that destination.
+    package func follow(_ key: FlowKey, from router: DevicePath, by links: [Int32], source: IPAddress? = nil)
+        -> OutboundStep
+    {
+        let (destination, port) = (key.ipDestination, key.destinationPort)
         let own = Set(state.addresses.values.joined().map(\.address))
-        if own.contains(key.ipSource) { return ("the source \(key.ipSource) is an address of the host", true) }
+        if own.contains(key.ipSource) { return .dropped("the source \(key.ipSource) is an address of the host") }
         let verdict = policy.verdict(from: router, to: destination, ipProtocol: key.ipProtocol, port: port)
-        if case .refused(let reason) = verdict { return ("refused by the host: \(reason)", true) }
-        let forward = network.forward(
+        if case .refused(let reason) = verdict { return .dropped("refused by the host: \(reason)") }
+        let egress = desired.egresses.first { $0.router == router }
+        if let forward = network.forward(
             to: destination, isOwn: own.contains(destination), ipProtocol: key.ipProtocol, port: port)
-        if own.contains(destination) || forward != nil {
-            return (
-                forward.map { "published port: forwarded to \($0.target) port \($0.targetPort(of: port))" }
-                    ?? "delivered to the host itself, allowed by the reach setting", false
-            )
+        {
+            let target = egresses.first { $0.number.mark == forward.mark }?.egress
+            let client =
+                target.flatMap { nodeAddress(of: $0, destination.family) }
+                ?? desired.transit.first { $0.family == destination.family }
+            return OutboundStep(
+                "published port: forwarded to \(forward.target) port \(forward.targetPort(of: port))", source: client)
+        }
+        if own.contains(destination) {
+            let how = egress?.isDedicated == true ? "without NAT" : "allowed by the reach setting"
+            return OutboundStep("delivered to the host itself, \(how)")
         }
         guard let nic = state.links.first(where: { links.contains($0.index) })?.name else {
-            return ("the host has no route to \(destination)", true)
+            return .dropped("the host has no route to \(destination)")
         }
         guard verdict == .allowed || state.exits[destination.family]?.contains(nic) == true else {
-            return ("refused by the host: behind \(nic), which has no default route", true)
+            return .dropped("refused by the host: behind \(nic), which has no default route")
         }
         if verdict != .allowed,
             closedNetworks(behind: nic, destination.family).contains(where: { $0.contains(destination) })
         {
-            return ("refused by the host: a private network behind \(nic)", true)
+            return .dropped("refused by the host: a private network behind \(nic)")
         }
-        return ("leaves via \(nic), with SNAT to that interface's address", false)
+        if egress?.pods?.settings.routedNetworks.contains(where: { $0.contains(destination) }) == true {
+            return OutboundStep("leaves via \(nic), without NAT", source: key.ipSource)
+        }
+        return OutboundStep("leaves via \(nic), with SNAT to that interface's address", source: source)
+    }
+
+    private func followRouted(_ request: ConnectionTuple) -> InboundStep? {
+        let egress = desired.egresses.first { egress in
+            guard let pods = egress.pods else { return false }
+            return pods.settings.routedNetworks.contains { $0.contains(request.source) }
+                && (pods.podNetworks + pods.settings.serviceNetworks).contains { $0.contains(request.destination) }
+        }
+        return egress.map { .published(interface: $0.bound, request, text: "a routed network: no NAT") }
     }
 }

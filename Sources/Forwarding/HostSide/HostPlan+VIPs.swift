@@ -9,7 +9,8 @@ extension HostPlan {
     mutating func addVIPs(after previous: HostPlan?) {
         if let previous { vips = previous.vips }
         var basis = PublishedVIPs.Basis(host: desired.host)
-        for (egress, link) in egresses {
+        // While a previous network keeps the pods' addresses, its rules must go on serving them.
+        for (egress, link) in egresses where !isAttachmentRefused(of: egress) {
             basis.links[egress.router] = link
             basis.entries[egress.router] = desired.vipEntries.filter {
                 egress.families.contains($0.family) && ($0.family == .ipv4 || state.hasIPv6)

@@ -34,6 +34,8 @@ package struct HostPlan: Sendable {
     private(set) var egresses: [(egress: DesiredHostState.Egress, number: EgressID)] = []
     /// Workloads that see their clients' own addresses, by mark.
     private(set) var localTargets: [UInt32: Set<IPAddress>] = [:]
+    /// The host's servers that keep a published port at their own address.
+    private(set) var sparedListeners: Set<Listener> = []
     var vips = PublishedVIPs()
 
     var state: HostState { environment.state }
@@ -67,12 +69,20 @@ package struct HostPlan: Sendable {
         exposure = Exposure(state, forwards: network.forwards)
         var own = exposure
         if let address = environment.peerAddress { own.addresses.insert(address) }
-        policy = EgressPolicy(desired, hosts: environment.otherHosts.map { [own] + $0 }, crowding: crowding)
+        policy = EgressPolicy(
+            desired, hosts: environment.otherHosts.map { [own] + $0 }, crowding: crowding,
+            own: state.addresses.values.joined().map(\.address))
+        if egresses.contains(where: \.egress.isDedicated) {
+            network.minimums = Self.nodeMinimums(cpus: environment.cpus)
+        }
         if !attachments.isEmpty || !egresses.isEmpty { addPacketRules() }
         addIsolation()
         addRoutingRules()
         addProbes()
     }
+
+    /// Whether the host has an address in a bridge.
+    package func isAttached(to bridge: DevicePath) -> Bool { attachments.contains { $0.bridge == bridge } }
 
     private mutating func add(_ attachment: DesiredHostState.Attachment) {
         let leg = attachment.leg
@@ -86,10 +96,11 @@ package struct HostPlan: Sendable {
             else { continue }
             let cause =
                 "the host can't be attached to \(attachment.bridge): it overlaps \(other.network) of the interface \(link)"
-            issues.append(
-                Issue(
-                    subject: leg.boundInterface, cause: cause, remedy: "attach a bridge with another subnet",
-                    isRefusal: true))
+            let remedy =
+                podNetwork(of: attachment) == nil
+                ? "attach a bridge with another subnet"
+                : "if a previous CNI plugin has left \(link), remove that plugin and reboot the node; otherwise use another pod network"
+            issues.append(Issue(subject: leg.boundInterface, cause: cause, remedy: remedy, isRefusal: true))
             attachment.settings.addresses = present.filter { $0.address.v6?.isLinkLocal != true }
             if attachment.settings.addresses.isEmpty { return }
             break
@@ -183,7 +194,11 @@ package struct HostPlan: Sendable {
                 }
             }
             let tunnels = desired.tunnelPorts.map { Listener(ipProtocol: IPProtocol.udp, port: $0) }
-            let servers = (tunnels + environment.listeners).filter { $0.contests(item) }
+            let rivals = (tunnels + environment.listeners).filter { $0.contests(item) }
+            // Such as systemd-resolved at 127.0.0.53. Only that address is left out.
+            let spared = rivals.filter { $0.isAtPrivateLoopback && item.address?.isUnspecified != false }
+            sparedListeners.formUnion(spared)
+            let servers = rivals.filter { !spared.contains($0) }
             if let port = servers.filter({ item.count == 1 || !$0.mayBeClient }).map(\.port).min() {
                 report("port \(port) is already in use on the host", "publish another port")
             }
@@ -205,6 +220,12 @@ package struct HostPlan: Sendable {
                 if item.address?.isLoopback != true { network.forwarding.insert(target.family) }
             }
         }
+    }
+}
+
+extension Listener {
+    fileprivate var isAtPrivateLoopback: Bool {
+        address.map { $0.family == .ipv4 && $0.isLoopback && $0.v4?.bits != 0x7f00_0001 } ?? false
     }
 }
 

@@ -12,6 +12,7 @@ struct ServiceObjects {
         var slices: [EndpointSlice]
         /// `nil` if Selvage doesn't assign the Service's load balancer addresses.
         var assigned: [IPAddress]?
+        var standbyHosts: Set<String>
         var topology: Topology
         /// The hosts of running pods, by address.
         var podHosts: [IPAddress: String]
@@ -38,6 +39,7 @@ struct ServiceObjects {
         if service.ports.count > Self.maxPorts {
             problems.insert("only the first \(Self.maxPorts) ports are forwarded")
         }
+        if service.prefersSameZone { problems.insert("zone-aware routing isn't supported, so all endpoints are used") }
         for item in service.ports.prefix(Self.maxPorts) {
             let nodePort = item.nodePort.flatMap { granted(port: $0) }
             // With an address in both lists, the load balancer's source ranges apply.
@@ -76,6 +78,7 @@ struct ServiceObjects {
                 continue
             }
             (vip.clients, vip.isAnnounced) = (ranges, context.assigned != nil)
+            if vip.isAnnounced { vip.standbyHosts = context.standbyHosts }
             publish("_lb", balanced, port: item.port.number)
         }
     }
@@ -125,7 +128,10 @@ struct ServiceObjects {
             {
                 problems.insert("\(address) is reserved for cluster IPs or load balancers; use another address")
             } else if !settings.externalAddresses.contains(where: { $0.contains(address) }) {
-                problems.insert("\(address) isn't granted; ask an operator to add it to kubernetes.externalAddresses")
+                let remedy =
+                    settings.kubeconfig == nil
+                    ? "set the chart's value externalIPs" : "add it to kubernetes.externalAddresses"
+                problems.insert("\(address) isn't granted; ask an operator to \(remedy)")
             } else {
                 return true
             }

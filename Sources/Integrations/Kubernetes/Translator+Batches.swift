@@ -6,6 +6,8 @@ import Wire
 /// What the translator has to tell Kubernetes.
 package enum Feedback: Sendable, Equatable {
     case warning(Origin, uid: String, String)
+    /// Tells which nodes announce the addresses of a LoadBalancer Service.
+    case announcement(Origin, uid: String, String)
     /// The status of a LoadBalancer Service.
     case addresses(ResourceName, uid: String, [IPAddress])
 }

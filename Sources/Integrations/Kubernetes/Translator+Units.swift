@@ -16,6 +16,7 @@ extension Translator {
             )
             // The group of pods only checks their source addresses. That of nodes keeps pods from bypassing `reach`.
             pods.inward = [SecurityRule(id: "all")]
+            if settings.hasDedicatedHosts { nodes.inward = pods.inward }
             (pods.ownership, nodes.ownership) = (Ownership(nil), Ownership(nil))
             try replace(unit, with: [pods, nodes] + NamespacePolicy.exemptions(of: tenant), &batch.edit)
             do { _ = try router(in: batch.edit.topology) } catch { return [nil: "\(error)"] }
@@ -35,7 +36,9 @@ extension Translator {
                 batch.edit.put(port)
             }
             try replace(.group(name), with: [], &batch.edit)
-        case .pod(let name): updatePort(of: name, &batch.edit)
+        case .pod(let name):
+            updatePort(of: name, &batch.edit)
+            if let problem = inventory.pod(name)?.problems.first { return [Origin(.pod, name): problem] }
         case .newPod(let name): try createPort(of: name, &batch)
         case .namespace(let name): return try translate(namespace: name, &batch)
         case .service(let name): return try translate(service: name, &batch)
@@ -85,6 +88,11 @@ extension Translator {
         )
         var port = try edit.connect(attachment(of: host), request) { _ in true }
         port.ownership.origin = Origin(.node, host).description
+        if settings.hasDedicatedHosts {
+            let own = inventory.nodes.filter { ObjectNames.host(ofNode: $0.key) == host }.values.flatMap(\.addresses)
+            let sources = (PodNetwork.meshProbeSources + own).prefix(SecurityGroup.allowedPerPort)
+            port.allowed = Set(sources.map { AllowedAddress(Prefix($0)) })
+        }
         edit.put(port)
     }
 
@@ -138,6 +146,16 @@ extension Translator {
         (port.ownership, port.uuid, port.security) = (Ownership(Origin(.pod, name)), pod.uuid, [ObjectNames.pods])
         port.filters.outbound = NamespacePolicy.chain(of: name.namespace, .ingress)
         port.filters.egress = NamespacePolicy.chain(of: name.namespace, .egress)
+        if format >= KubernetesCluster.dedicatedHostsFormat, topology.hosts[pod.host] != nil {
+            port.scheduledOn = pod.host
+        }
+        // A pod may only lower the limits of its bridge.
+        for direction in [\PortQuality.egress, \.ingress] {
+            let usual = topology.bridges[bridge]?.quality[keyPath: direction]?.kilobits ?? .max
+            if let own = pod.quality[keyPath: direction], own.kilobits < usual {
+                port.quality[keyPath: direction] = own
+            }
+        }
         let namespace = inventory.namespaces[name.namespace]
         let selected = groups.compactMap {
             $1.selection.covers(name.namespace, namespace) && $1.selection.selects(pod) ? $0 : nil
@@ -176,7 +194,8 @@ extension Translator {
         }
         let context = ServiceObjects.Context(
             settings: settings, router: try router(in: batch.edit.topology), slices: inventory.slices(of: name),
-            assigned: loadBalancers.assigned[name], topology: batch.edit.base, podHosts: podHosts,
+            assigned: loadBalancers.assigned[name], standbyHosts: service.loadBalancer == nil ? [] : standbyHosts,
+            topology: batch.edit.base, podHosts: podHosts,
             isControlPlane: isControlPlane)
         var objects = ServiceObjects(name, service, context)
         if let reason = refusals[.service(name)] { objects.restrictToExisting(because: reason) }
@@ -188,9 +207,14 @@ extension Translator {
         {
             batch.countsAgainstQuotas = true
         }
-        var reasons = objects.problems.union([loadBalancers.problems[name]].compactMap(\.self))
+        var reasons = objects.problems.union(loadBalancers.problems[name] ?? [])
         for vip in changed.reversed() { reasons.formUnion(removeInvalidAddresses(of: vip, &batch.edit)) }
         return reasons.isEmpty ? [:] : [Origin(.service, name): reasons.sorted().prefix(4).joined(separator: ". ")]
+    }
+
+    private var standbyHosts: Set<String> {
+        guard format >= KubernetesCluster.dedicatedHostsFormat else { return [] }
+        return Set(inventory.nodes.filter(\.value.isStandby).keys.map(ObjectNames.host))
     }
 
     /// An address that another Service has must not take this one's other addresses down. Returns the reasons.

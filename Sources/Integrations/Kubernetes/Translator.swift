@@ -43,6 +43,9 @@ package struct Translator: Sendable {
     package var isCurrent = true
     /// Where the controller itself connects to; without an address if that is a name.
     package var apiServer: (address: IPAddress?, port: Int)?
+    /// The command format that the cluster writes.
+    package var format = UInt8.max
+    private var observedFormat = UInt8.max
     /// The last topology that was observed.
     private(set) var topology = Topology()
     private(set) var settings = KubernetesCluster.Settings.blank
@@ -105,6 +108,7 @@ package struct Translator: Sendable {
 
     package mutating func update(node name: String, _ node: NodeAddresses?) {
         inventory.nodes[name] = node
+        note(.attachment(host: ObjectNames.host(ofNode: name)))
         hasOtherControlPlane = true
         staleNamespaces.formUnion(inventory.policies.keys)
     }
@@ -172,6 +176,8 @@ package struct Translator: Sendable {
         let isReconfigured =
             oldSettings != settings || oldRouter != new.outsideRouter(of: bridge)?.path
             || old.bridges[bridge]?.networks != new.bridges[bridge]?.networks
+            || old.bridges[bridge]?.quality != new.bridges[bridge]?.quality || observedFormat != format
+        observedFormat = format
         if isReconfigured {
             for unit in Array(owned.keys) + Array(problems.keys) + [.common, .cleanup] { retry(unit) }
             staleServices.formUnion(inventory.services.keys)
@@ -276,6 +282,13 @@ package struct Translator: Sendable {
             if assigned != service.loadBalancer?.addresses {
                 feedback.append(.addresses(name, uid: service.uid, assigned))
             }
+        }
+    }
+
+    /// The LoadBalancer Services that have addresses.
+    package var announcedServices: [(name: ResourceName, uid: String, addresses: [IPAddress])] {
+        loadBalancers.assigned.compactMap { name, addresses in
+            addresses.isEmpty ? nil : inventory.services[name].map { (name, $0.uid, addresses) }
         }
     }
 

@@ -3,9 +3,9 @@ import Controllers
 import Endpoints
 import Kubernetes
 import Log
-import Machines
 import Store
 import Topology
+import Wire
 
 /// On the Raft leader, runs a ``Translator`` for each tenant with a Kubernetes cluster. It stores nothing but the objects: a
 /// new leader lists all resources again, and writes what differs.
@@ -21,26 +21,38 @@ package struct KubernetesReconciler: Reconciler {
         /// A watch that resumes first has to deliver what it missed.
         var catchingUpUntil: ContinuousClock.Instant?
         var wasWatchDown = false
+        var announcements: [ResourceName: String] = [:]
+        var nextAnnouncements: ContinuousClock.Instant
 
         init(_ cluster: KubernetesCluster, now: ContinuousClock.Instant) {
             (kubeconfig, isRetired) = (cluster.settings.kubeconfig, cluster.settings.isRetired)
-            (translator, nextRetry) = (Translator(tenant: cluster.path.tenant), now)
+            (translator, nextRetry, nextAnnouncements) = (Translator(tenant: cluster.path.tenant), now, now)
         }
     }
 
     private let replica: Replica
     private let runtime: ControllerRuntime
-    private let apiServer: String?
+    private let clients: KubernetesClients
+    private let announcers: @Sendable (IPAddress, _ byBGP: Bool) -> [String]
+    private let onFailure: @Sendable () -> Void
     private var sessions: [String: Session] = [:]
 
     private static let trigger = Trigger("kubernetes resources")
     private static let retryInterval = Duration.seconds(5)
     /// An API server's restart is no reason for an alarm.
     private static let alarmDelay = Duration.seconds(10)
+    private static let handOverDelay = Duration.seconds(3)
 
-    /// - Parameter apiServer: that of the cluster in which this node is a pod.
-    package init(replica: Replica, runtime: ControllerRuntime, apiServer: String?) {
-        (self.replica, self.runtime, self.apiServer) = (replica, runtime, apiServer)
+    /// - Parameters:
+    ///   - announcers: the hosts that announce an address.
+    ///   - onFailure: called in each pass while an API server is out of reach. Another voter may reach it.
+    package init(
+        replica: Replica, runtime: ControllerRuntime, clients: KubernetesClients,
+        announcers: @escaping @Sendable (IPAddress, _ byBGP: Bool) -> [String],
+        onFailure: @escaping @Sendable () -> Void
+    ) {
+        (self.replica, self.runtime, self.clients) = (replica, runtime, clients)
+        (self.announcers, self.onFailure) = (announcers, onFailure)
     }
 
     package func controller(topologyChanged: Trigger) -> Controller {
@@ -55,10 +67,13 @@ package struct KubernetesReconciler: Reconciler {
         for cluster in clusters {
             let (tenant, settings) = (cluster.path.tenant, cluster.settings)
             let kept = former[tenant].flatMap {
-                ($0.kubeconfig, $0.isRetired) == (settings.kubeconfig, settings.isRetired) ? $0 : nil
+                ($0.kubeconfig, $0.isRetired) == (settings.kubeconfig, settings.isRetired)
+                    && $0.watch?.isOutdated != true ? $0 : nil
             }
             let session = kept ?? Session(cluster, now: pass.now)
-            do { try await advance(session, now: pass.now) } catch { refusal = error }
+            do { try await advance(session, cluster, now: pass.now) } catch { refusal = error }
+            if let since = session.failure?.since, pass.now - since >= Self.handOverDelay { onFailure() }
+            reportAnnouncers(session, cluster, now: pass.now)
             alarms += self.alarms(of: session, now: pass.now)
             sessions[tenant] = session
         }
@@ -68,11 +83,11 @@ package struct KubernetesReconciler: Reconciler {
     }
 
     /// Writes one batch, so that tenants take turns.
-    private func advance(_ session: Session, now: ContinuousClock.Instant) async throws {
+    private func advance(_ session: Session, _ cluster: KubernetesCluster, now: ContinuousClock.Instant) async throws {
         var failure = session.watch?.failure ?? session.watch?.outbox.failure
         if session.watch == nil, !session.isRetired {
             do {
-                let client = try await client(session.kubeconfig)
+                let client = try await clients.client(of: cluster)
                 session.translator.apiServer = try await client.serverAddress()
                 session.watch = ResourceWatch(client) { [runtime] in runtime.fire(Self.trigger)
                 }
@@ -91,6 +106,7 @@ package struct KubernetesReconciler: Reconciler {
             session.translator.retry()
             session.nextRetry = now + Self.retryInterval
         }
+        session.translator.format = replica.withState { $0.format }
         session.translator.observe(replica.withState { $0.topology })
         if session.translator.hasWork {
             try await write(&session.translator, hasQuotas: session.kubeconfig != nil)
@@ -106,12 +122,22 @@ package struct KubernetesReconciler: Reconciler {
         }
     }
 
-    private func client(_ kubeconfig: String?) async throws -> KubernetesClient {
-        if let kubeconfig { return try await KubernetesClient(kubeconfig: kubeconfig) }
-        guard let apiServer else {
-            throw MachineError(.invalid, "the leader", "isn't a pod in the cluster", "make this node a learner")
+    private func reportAnnouncers(_ session: Session, _ cluster: KubernetesCluster, now: ContinuousClock.Instant) {
+        guard now >= session.nextAnnouncements else { return }
+        session.nextAnnouncements = now + .seconds(1)
+        let byBGP = replica.withState { $0.topology.outsideRouter(of: cluster.bridge)?.hostBGP != nil }
+        let before = exchange(&session.announcements, with: [:])
+        for (name, uid, addresses) in session.translator.announcedServices {
+            let parts = addresses.compactMap { address -> String? in
+                let hosts = announcers(address, byBGP)
+                return hosts.isEmpty ? nil : "\(address) is announced by \(hosts.joined(separator: ", "))"
+            }
+            let text = parts.joined(separator: "; ")
+            session.announcements[name] = text
+            if !text.isEmpty, text != before[name] {
+                session.watch?.outbox.add(.announcement(Origin(.service, name), uid: uid, text))
+            }
         }
-        return try KubernetesClient(inCluster: apiServer)
     }
 
     private func write(_ translator: inout Translator, hasQuotas: Bool) async throws {

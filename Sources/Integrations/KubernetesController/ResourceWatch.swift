@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import Fields
 import Kubernetes
+import Synchronization
 
 /// Watches the resources that a ``Translator`` needs, and sends its feedback, for as long as it exists.
 final class ResourceWatch: Sendable {
@@ -11,7 +12,23 @@ final class ResourceWatch: Sendable {
         let deliver: @Sendable (inout Translator) -> Void
     }
 
+    private final class Probes: Sendable {
+        let check = Mutex(ServerCheck())
+
+        func run(_ client: KubernetesClient, onChange: @Sendable () -> Void) async {
+            repeat {
+                let server = client.currentServer
+                do {
+                    let revision = try await client.probe(timeoutSeconds: 5)
+                    check.withLock { $0.noteResponse(of: server, revision: revision) }
+                } catch { check.withLock { $0.noteFailure("\(error)") } }
+                if check.withLock({ $0.isOutdated }) { return onChange() }
+            } while (try? await Task.sleep(for: .seconds(2))) != nil
+        }
+    }
+
     let outbox: Outbox
+    private let probes: Probes
     private let podFeeds: [Feed]
     private let serviceFeeds: [Feed]
     private var feeds: [Feed] { podFeeds + serviceFeeds }
@@ -40,9 +57,12 @@ final class ResourceWatch: Sendable {
             feed("/api/v1/services", { ServiceSpec($0) }, { $0.update(service: $1, $2) }),
             feed("/apis/discovery.k8s.io/v1/endpointslices", { EndpointSlice($0) }, { $0.update(slice: $1, $2) }),
         ]
-        let outbox = Outbox(client)
-        self.outbox = outbox
-        tasks = (podFeeds + serviceFeeds).map { feed in Task { await feed.run() } } + [Task { await outbox.run() }]
+        let (outbox, probes) = (Outbox(client), Probes())
+        (self.outbox, self.probes) = (outbox, probes)
+        tasks =
+            (podFeeds + serviceFeeds).map { feed in Task { await feed.run() } } + [
+                Task { await outbox.run() }, Task { await probes.run(client, onChange: onChange) },
+            ]
     }
 
     deinit { for task in tasks { task.cancel() } }
@@ -50,7 +70,10 @@ final class ResourceWatch: Sendable {
     /// Whether each kind has been listed completely, once.
     var hasListed: Bool { feeds.allSatisfy { $0.status().hasListed } }
 
-    var failure: String? { feeds.compactMap { $0.status().failure }.first }
+    var failure: String? { feeds.compactMap { $0.status().failure }.first ?? probes.check.withLock { $0.failure } }
+
+    /// See ``ServerCheck/isOutdated``.
+    var isOutdated: Bool { probes.check.withLock { $0.isOutdated } }
 
     func deliver(to translator: inout Translator) {
         for feed in translator.isAmidStages ? serviceFeeds : feeds { feed.deliver(&translator) }

@@ -1,4 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
+import Answers
+import Client
 import Fields
 import Founding
 import Glibc
@@ -6,7 +8,7 @@ import KubernetesController
 
 /// The pod of the Helm chart that this process runs in. Names and paths match `Packaging/helm/selvage`.
 package struct ChartPod: Sendable {
-    let client: KubernetesClient
+    package let client: KubernetesClient
     let nodeName: String
     let namespace: String
     /// What the data directory was for when this process started.
@@ -30,6 +32,11 @@ package struct ChartPod: Sendable {
     }
 
     var configMaps: String { "/api/v1/namespaces/\(namespace)/configmaps" }
+
+    /// Set for a node whose pod has taken the host over from a running pod.
+    static let takeOverVariable = "SELVAGE_TOOK_OVER"
+
+    static var isReady: Bool { access(readyFile, F_OK) == 0 }
 
     static func setReady(_ isReady: Bool) {
         if isReady { close(open(readyFile, O_CREAT | O_CLOEXEC, 0o600)) } else { unlink(readyFile) }
@@ -57,6 +64,17 @@ package struct ChartPod: Sendable {
 
     func node(_ name: String) async throws -> KubernetesNode? {
         try await client.find("/api/v1/nodes/\(name)").map(KubernetesNode.init)
+    }
+
+    func nodes() async throws -> [KubernetesNode] {
+        var nodes: [KubernetesNode] = []
+        var next = ""
+        repeat {
+            let page = try await client.send("GET", "/api/v1/nodes?limit=50&continue=" + percentEncoded(next))
+            nodes += (page["items"]?.items ?? []).map(KubernetesNode.init)
+            next = page["metadata"]?["continue"]?.text ?? ""
+        } while !next.isEmpty
+        return nodes
     }
 
     /// Sets the annotation and the `NetworkUnavailable` condition of this pod's Node.

@@ -18,6 +18,7 @@ struct ChartValues: Sendable, Equatable {
 
     /// `nil`: unchanged.
     var encrypts: Bool? { values["encrypt"]?.text.flatMap { Bool($0) } }
+    private var tunnelPort: UInt16? { values["tunnelPort"]?.text.flatMap { UInt16($0) } }
     var serviceNetworks: [String] { values["serviceNetworks"]?.items.compactMap(\.text) ?? [] }
     /// `nil`: never.
     var finishUpgradeSeconds: Int64? {
@@ -26,8 +27,12 @@ struct ChartValues: Sendable, Equatable {
 
     /// Creates the tenant's objects, and updates the fields that follow from the values. Operators own the other fields.
     ///
+    /// - Parameter underlayMTU: that of the leader's NIC. It counts only for a new cluster.
     /// - Returns: the values that can't take effect.
-    func apply(to edit: inout TopologyEdit, serviceNetworks: [String], nodeAddresses: [IPAddress]) throws -> [Problem] {
+    func apply(
+        to edit: inout TopologyEdit, serviceNetworks: [String], nodeAddresses: [IPAddress], format: UInt8,
+        underlayMTU: Int? = nil
+    ) throws -> [Problem] {
         let (tenant, current) = (ChartPod.tenant, edit.base)
         let wanted = try objects(serviceNetworks: serviceNetworks)
         guard var cluster = wanted.kubernetesCluster(of: tenant), let bridge = wanted.bridges[cluster.bridge],
@@ -36,6 +41,18 @@ struct ChartValues: Sendable, Equatable {
         var problems: [Problem] = []
         cluster.settings.kubeconfig = nil
         cluster.ownership.owner = KubernetesCluster.owner
+        if format < KubernetesCluster.dedicatedHostsFormat {
+            let waiting = [
+                ("routedNetworks", !cluster.settings.routedNetworks.isEmpty),
+                ("restrictWorkers", cluster.settings.restrictsLearners),
+                ("tunnelPort", tunnelPort ?? VXLAN.port != VXLAN.port),
+            ]
+            problems += waiting.filter(\.1).map {
+                Problem($0.0, "has no effect until the upgrade is finished", remedy: "run selvage cluster upgrade")
+            }
+            (cluster.settings.hasDedicatedHosts, cluster.settings.restrictsLearners) = (false, false)
+            cluster.settings.routedNetworks = []
+        }
         edit.put(cluster)
 
         if current.settings[tenant] == nil {
@@ -47,7 +64,11 @@ struct ChartValues: Sendable, Equatable {
         }
         if var zone = current.zones["default"] {
             zone.encrypts = encrypts ?? zone.encrypts
-            zone.underlayMTU = values["mtu"]?.text.flatMap { Int($0) } ?? zone.underlayMTU
+            let detected =
+                current.kubernetesCluster(of: tenant) == nil ? underlayMTU.map { min(max($0, 1280), 65_535) } : nil
+            zone.underlayMTU = values["mtu"]?.text.flatMap { Int($0) } ?? detected ?? zone.underlayMTU
+            zone.encapsulation = values["tunnel"]?.text.flatMap { .init(rawValue: $0) } ?? zone.encapsulation
+            if format >= KubernetesCluster.dedicatedHostsFormat { zone.port = tunnelPort ?? zone.port }
             edit.put(zone)
         }
 
@@ -64,7 +85,9 @@ struct ChartValues: Sendable, Equatable {
 
         var router = current.routers[wantedRouter.path] ?? wantedRouter
         (router.outside, router.hostBGP) = (.hosts, wantedRouter.hostBGP)
-        let reach = wantedRouter.reach + Self.reach(for: nodeAddresses, besides: wantedRouter.reach)
+        // Until an upgrade is finished, pods reach only the listed Nodes.
+        let listed = cluster.settings.hasDedicatedHosts ? [] : nodeAddresses
+        let reach = wantedRouter.reach + Self.reach(for: listed, besides: wantedRouter.reach)
         router.reach = Array(reach.prefix(Outside.mostEntries))
         if reach.count > Outside.mostEntries {
             problems.append(
@@ -81,12 +104,6 @@ struct ChartValues: Sendable, Equatable {
             router.routes.filter { !obsolete.contains($0) } + routes(cluster).filter { !router.routes.contains($0) }
         edit.put(router)
         return problems
-    }
-
-    static func extendReach(in edit: inout TopologyEdit, to addresses: [IPAddress]) {
-        guard var router = edit.base.routers[Self.router] else { return }
-        router.reach = Array((router.reach + reach(for: addresses, besides: router.reach)).prefix(Outside.mostEntries))
-        edit.put(router)
     }
 
     private static func reach(for addresses: [IPAddress], besides given: [Reach]) -> [Reach] {
@@ -112,7 +129,10 @@ struct ChartValues: Sendable, Equatable {
                 // Manifests must name a file.
                 "kubeconfig": "/", "serviceNetworks": .array(serviceNetworks.map(Value.string)),
                 "hostPorts": ["1-65535"],
-                "externalAddresses": ["0.0.0.0/0", "::/0"], "loadBalancerAddresses": balancer["addresses"] ?? [],
+                "dedicatedHosts": true, "restrictLearners": .boolean(values["restrictWorkers"] == true),
+                "routedNetworks": values["routedNetworks"] ?? [],
+                "externalAddresses": values["externalIPs"] == false ? [] : ["0.0.0.0/0", "::/0"],
+                "loadBalancerAddresses": balancer["addresses"] ?? [],
             ],
             "bridges": ["pods": ["subnet": values["podNetworks"] ?? []]], "routers": ["gw": router],
         ]

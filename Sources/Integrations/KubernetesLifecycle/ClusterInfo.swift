@@ -19,6 +19,8 @@ struct ClusterInfo: Sendable, Equatable {
     var removed: [String] = []
     /// Hosts that have or had a Node. Others were added by an operator, and are never removed automatically.
     var hosts: [String] = []
+    /// The Nodes that vote or soon will. With `restrictWorkers`, the admission policy lets only these write.
+    var voters: [String] = []
     /// Since when all members support a newer format than the cluster writes, in seconds of the Unix epoch.
     var upgradableSince: Int64?
 
@@ -30,6 +32,7 @@ struct ClusterInfo: Sendable, Equatable {
         resourceVersion = configMap["metadata"]?["resourceVersion"]?.text
         (cluster, authority) = (text("cluster"), text("authority"))
         (addresses, removed, hosts) = (list("addresses"), list("removed"), list("hosts"))
+        voters = list("voters")
         upgradableSince = Int64(text("upgradableSince"))
     }
 
@@ -39,7 +42,7 @@ struct ClusterInfo: Sendable, Equatable {
             "metadata": ["name": .string(Self.name), "resourceVersion": .string(resourceVersion ?? "")],
             "data": [
                 "cluster": .string(cluster), "authority": .string(authority), "addresses": list(addresses),
-                "removed": list(removed), "hosts": list(hosts),
+                "removed": list(removed), "hosts": list(hosts), "voters": list(voters),
                 "upgradableSince": .string(upgradableSince?.description ?? ""),
             ],
         ]

@@ -7,6 +7,9 @@ import Wire
 struct KubernetesNode: Sendable, Equatable {
     /// Holds the cluster ID. While any Node has it, nobody bootstraps a second cluster.
     static let annotation = "selvage/cluster"
+    private static let controlPlaneLabels = [
+        "node-role.kubernetes.io/control-plane", "node.kubernetes.io/microk8s-controlplane",
+    ]
 
     var name: String
     var uid: String
@@ -15,12 +18,14 @@ struct KubernetesNode: Sendable, Equatable {
     var cluster: String?
     /// Internal addresses first.
     var addresses: [IPAddress]
+    /// kubelet's `--node-ip`, while the Node waits for a cloud provider to set its addresses.
+    var providedAddresses: [IPAddress]
     var isNetworkUnavailable: Bool?
 
     init(_ node: Value) {
         let (metadata, status) = (node["metadata"] ?? .null, node["status"] ?? .null)
         (name, uid) = (metadata["name"]?.text ?? "", metadata["uid"]?.text ?? "")
-        isControlPlane = metadata["labels"]?["node-role.kubernetes.io/control-plane"] != nil
+        isControlPlane = Self.controlPlaneLabels.contains { metadata["labels"]?[$0] != nil }
         isCordoned = node["spec"]?["unschedulable"] == true
         cluster = metadata["annotations"]?[Self.annotation]?.text
         func items(_ list: String, _ type: String) -> [Value] {
@@ -29,13 +34,18 @@ struct KubernetesNode: Sendable, Equatable {
         addresses = (items("addresses", "InternalIP") + items("addresses", "ExternalIP")).compactMap {
             IPAddress($0["address"]?.text ?? "")
         }
+        let provided = metadata["annotations"]?["alpha.kubernetes.io/provided-node-ip"]?.text ?? ""
+        providedAddresses = provided.split(separator: ",").compactMap { IPAddress(String($0)) }
         isNetworkUnavailable = items("conditions", "NetworkUnavailable").first.map { $0["status"]?.text == "True" }
     }
 
     var host: String { ObjectNames.host(ofNode: name) }
 
     /// IPv4 comes first, because unencrypted tunnels need it.
-    var tunnelAddress: IPAddress? { addresses.first { $0.family == .ipv4 } ?? addresses.first }
+    var tunnelAddress: IPAddress? {
+        let known = addresses.isEmpty ? providedAddresses : addresses
+        return known.first { $0.family == .ipv4 } ?? known.first
+    }
 
     /// Why this Node must not bootstrap a cluster; `nil` if it may try.
     func bootstrapObstacle(among nodes: [KubernetesNode]) -> String? {

@@ -56,7 +56,10 @@ package final class PodAdmission: Sendable {
         let addresses = [
             splitAddress(request.peerAddress)?.host, splitAddress(request.apiAddress)?.host, request.tunnelAddress,
         ]
-        guard addresses.allSatisfy({ IPAddress($0 ?? "").map(node.addresses.contains) == true }) else {
+        // A cloud controller may need the pod network before it can set the Node's addresses.
+        guard
+            node.addresses.isEmpty || addresses.allSatisfy({ IPAddress($0 ?? "").map(node.addresses.contains) == true })
+        else {
             throw refusal("is valid only for the addresses of Node \(node.name)")
         }
     }

@@ -98,18 +98,20 @@ struct CNIPlugin {
         return try ContainerOptions(network: Value(.object(own)), owner: "cni.\(network)")
     }
 
-    private func request() throws -> InterfaceRequest {
+    private func request() async throws -> InterfaceRequest {
         var options = try options()
         let pairs = (environment("CNI_ARGS") ?? "").split(separator: ";").map { $0.split(separator: "=", maxSplits: 1) }
             .filter { $0.count == 2 }
         let arguments = Value(.object(pairs.map { .init(String($0[0]), .text($0[1])) }))
         let (runtime, conventions) = (configuration[at: "runtimeConfig"], configuration[at: "args", "cni"])
-        for item in runtime[at: "portMappings"].items {
+        let isPod = configuration[at: "kubernetes"] == true
+        // Linux can't forward from ::1. The pod starts anyway, and gets an Event.
+        for item in runtime[at: "portMappings"].items where !(isPod && item[at: "hostIP"] == "::1") {
             try options.publish(
                 item[at: "protocol"].word ?? "tcp", address: item[at: "hostIP"], port: item[at: "hostPort"].number,
                 target: item[at: "containerPort"].number)
         }
-        if configuration[at: "kubernetes"] == true { return try podRequest(options, arguments) }
+        if isPod { return try await podRequest(options, arguments) }
         options.set("name", .text(try variable("CNI_CONTAINERID").prefix(12)))
         // podman lists aliases by network, the conventions of CNI don't.
         let aliases = runtime[at: "aliases"]
@@ -135,18 +137,20 @@ struct CNIPlugin {
     }
 
     /// The controller has made the pod's port, with its addresses and policies. Nothing that a pod says chooses any of that.
-    private func podRequest(_ options: ContainerOptions, _ arguments: Value) throws -> InterfaceRequest {
-        guard let namespace = arguments[at: "K8S_POD_NAMESPACE"].word, let name = arguments[at: "K8S_POD_NAME"].word,
-            let uid = arguments[at: "K8S_POD_UID"].word
+    private func podRequest(_ options: ContainerOptions, _ arguments: Value) async throws -> InterfaceRequest {
+        guard let namespace = arguments[at: "K8S_POD_NAMESPACE"].word, let name = arguments[at: "K8S_POD_NAME"].word
         else {
-            throw Failure(
-                code: .environment, description: "CNI_ARGS lacks K8S_POD_NAMESPACE, K8S_POD_NAME or K8S_POD_UID")
+            throw Failure(code: .environment, description: "CNI_ARGS lacks K8S_POD_NAMESPACE or K8S_POD_NAME")
         }
+        let port = ObjectNames.port(ofPod: ResourceName(namespace, name))
+        var uid = arguments[at: "K8S_POD_UID"].word
+        // cri-dockerd sends none. The node still checks that the pod is scheduled here.
+        if uid == nil { uid = try await LocalNode(socket: socket).uuid(ofPod: "\(options.bridge)/\(port)") }
         var options = options
-        options.identify(container: uid, aliases: [])
-        options.set("port", .string(ObjectNames.port(ofPod: ResourceName(namespace, name))))
+        options.identify(container: uid ?? "", aliases: [])
+        options.set("port", .string(port))
         var request = try options.request()
-        request.uuid = ObjectNames.uuid(ofPod: uid)
+        request.uuid = uid.map(ObjectNames.uuid)
         return request
     }
 
@@ -184,9 +188,11 @@ struct CNIPlugin {
             return
         }
         let kept = valid.items.map { Veth(for: network, $0[at: "containerID"].words(), $0[at: "ifname"].words()).name }
-        let (node, owner) = (LocalNode(socket: socket), try options().request().owner)
+        let (node, options) = (LocalNode(socket: socket), try options())
+        let owner = configuration[at: "kubernetes"] == true ? KubernetesCluster.owner : try options.request().owner
         for settings in try await node.interfaces() where settings.owner == owner && !kept.contains(settings.interface)
         {
+            if owner == KubernetesCluster.owner, !settings.port.hasPrefix(options.bridge + "/") { continue }
             Veth(named: settings.interface)?.remove()
             try await node.release(settings.interface)
         }

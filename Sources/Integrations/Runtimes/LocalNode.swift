@@ -48,6 +48,18 @@ struct LocalNode {
         }
     }
 
+    /// The `uuid` of a pod's port, once the controller has made it.
+    func uuid(ofPod port: String) async throws -> String {
+        let deadline = ContinuousClock.now + .seconds(15)
+        repeat {
+            let response = try? await client.call("GET", "/v1/ports/\(port)", query: [("stale", "true")])
+            if let uuid = try response.flatMap({ try Value(json: $0.body)["uuid"]?.text }) { return uuid }
+            try await Task.sleep(for: .milliseconds(200))
+        } while ContinuousClock.now < deadline
+        throw MachineError(
+            .notFound, port, "the pod has no port yet", "see the pod's Events, and selvage cluster status")
+    }
+
     /// Succeeds without the node too: it collects the port when it is back.
     func release(_ interface: String) async throws {
         do { try await client.call("DELETE", "/v1/interfaces/\(percentEncoded(interface))") } catch

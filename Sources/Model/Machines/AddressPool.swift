@@ -101,10 +101,6 @@ package struct AddressPool {
     }
 }
 
-extension Bridge {
-    package var networks: [Prefix] { subnets + dhcp.map(\.subnet).filter { !subnets.contains($0) } }
-}
-
 extension DHCPRange {
     package func contains(_ address: IPAddress) -> Bool {
         first.family == address.family && first <= address && address <= last

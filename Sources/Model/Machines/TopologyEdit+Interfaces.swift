@@ -164,6 +164,11 @@ extension Topology {
                 .invalid, place.host, "is not a Kubernetes node of tenant \(tenant)",
                 "add it to the tenant's kubernetes.hosts")
         }
+        if let node = port.scheduledOn, node != place.host {
+            // A pod of a StatefulSet may have moved here a moment ago.
+            throw MachineError(
+                .notFound, port.path, "belongs to a pod on \(node)", "wait until the pod is scheduled here")
+        }
         for item in request.published.singlePorts where !settings.hostPorts.contains(where: { $0.contains(item.port) })
         {
             throw MachineError(

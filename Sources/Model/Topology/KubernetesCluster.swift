@@ -16,6 +16,9 @@ package struct KubernetesCluster: Sendable, Equatable {
         package var externalAddresses: [Prefix] = []
         package var loadBalancerAddresses: [DHCPRange] = []
         package var isRetired = false
+        package var hasDedicatedHosts = false
+        package var routedNetworks: [Prefix] = []
+        package var restrictsLearners = false
     }
 
     package var path: DevicePath
@@ -23,6 +26,8 @@ package struct KubernetesCluster: Sendable, Equatable {
     package var settings = Settings()
 
     package static let owner = "kubernetes"
+    /// The first command format with dedicated hosts, standby hosts of VIPs, and the nodes of pods' ports.
+    package static let dedicatedHostsFormat: UInt8 = 15
 
     package init(path: DevicePath) { self.path = path }
 
@@ -72,6 +77,18 @@ extension KubernetesCluster.Settings: Record {
         Field(
             "retired", \.isRetired, .flag,
             "Deletes everything created for the Kubernetes cluster, including the ports of running pods"),
+        Field(
+            "dedicatedHosts", \.hasDedicatedHosts, .flag,
+            "Pods reach their node without NAT, and all that it reaches except tunnels and metadata services"
+        ).since(KubernetesCluster.dedicatedHostsFormat),
+        Field(
+            "routedNetworks", \.routedNetworks, Port.hostRouteList,
+            "External networks that reach pods and cluster IPs through the nodes, without NAT; 16 at most"
+        ).needs("dedicatedHosts").since(KubernetesCluster.dedicatedHostsFormat),
+        Field(
+            "restrictLearners", \.restrictsLearners, .flag,
+            "No learner of the Selvage cluster may change more than its own host and the bindings of its own pods"
+        ).needs("dedicatedHosts").since(KubernetesCluster.dedicatedHostsFormat),
     ]
 
     private static let range = Form<DHCPRange>.described("192.0.2.100-192.0.2.110, or a network") { text in

@@ -26,6 +26,7 @@ final class RareSettings: Sendable, Equatable {
         var originalName: String?
         var guest: AdoptedNIC?
         var hostRoutes: [Prefix] = []
+        var scheduledOn: String?
     }
     let fields: Fields
 
@@ -84,6 +85,12 @@ extension Port {
     package var hostRoutes: [Prefix] {
         get { rare?.fields.hostRoutes ?? [] }
         set { change { $0.hostRoutes = newValue } }
+    }
+
+    /// Of a pod's port: the only host that may bind it.
+    package var scheduledOn: String? {
+        get { rare?.fields.scheduledOn }
+        set { change { $0.scheduledOn = newValue } }
     }
 
     /// DHCP and DHCPv6 servers that a router's port relays requests from its network to.

@@ -178,7 +178,7 @@ extension Patient {
         survey.ports = HostSurvey.ports(
             peer: identity.flatMap { splitAddress($0.peerAddress)?.port },
             api: identity.flatMap { splitAddress($0.apiAddress)?.port },
-            hasVXLAN: HostSurvey.hasVXLAN(name, in: state.topology))
+            hasVXLAN: HostSurvey.hasVXLAN(name, in: state.topology), vxlanPort: state.topology.tunnelPort)
         async let measured = { [survey] in await survey.measure() }()
         let visitor = HostFacts(name: name, stage: .stopped)
         let listener = ProbeListener()

@@ -15,7 +15,6 @@ import Gateway
 import Glibc
 import HostSide
 import HostStack
-import KubernetesController
 import KubernetesLifecycle
 import Linux
 import Log
@@ -153,7 +152,7 @@ package final class Node: Sendable {
             KernelModuleService(
                 agent: agent, alarms: alarms, choice: configuration.datapath,
                 causesOfFallback: context.causesOfFallback, restart: { context.onRestart.closure?() }),
-            KubernetesReconciler(replica: replica, runtime: runtime, apiServer: configuration.kubernetesAPIServer),
+            KubernetesService(replica: replica, runtime: runtime, rpc: rpc, vips: vips, pod: responder.admission?.pod),
             LeadershipController(name: name, replica: replica),
             LeaseService(
                 replica: replica, agent: agent, restoredFile: directory.restoredLeasesFile,
@@ -193,7 +192,9 @@ package final class Node: Sendable {
         for service in services { try service.connect() }
         context.runtime.start(services.flatMap(\.controllers))
         let (host, port) = try listeningAddress(for: context.identity.apiAddress)
-        try await server.start(socket: context.configuration.socket, host: host, port: port)
+        try await server.start(
+            socket: context.configuration.socket, host: host, port: port, metricsPort: context.configuration.metricsPort
+        )
     }
 
     /// Removes all that a stopped node leaves running: either datapath, the host's routing daemon, its links and rules, and containers' interfaces.
@@ -245,7 +246,3 @@ package final class Node: Sendable {
 }
 
 extension NameForwarder: NodeService {}
-
-extension KubernetesReconciler: NodeService {
-    var controllers: [Controller] { [controller(topologyChanged: .topologyChanged)] }
-}

@@ -39,6 +39,7 @@ package struct NodeConfiguration: Sendable {
     package var outdatedStart: OutdatedStart?
     /// The URL of the API server, if the node runs as a pod of the Helm chart.
     package var kubernetesAPIServer: String?
+    package var metricsPort: UInt16?
 
     /// Directory for the files of uplinks' routing daemons. They needn't outlive a boot, and must not depend on the data disk.
     var uplinkFiles: String { socket + ".uplinks" }

@@ -107,6 +107,9 @@ enum PeerCalls {
     /// Sets the level if one is given. Since 0.5.0.
     static let logLevel = PeerCall<LogLevel?, LogLevel>(110, .json, .json)
 
+    /// The tenants whose Kubernetes API server the node reaches. Since 0.6.0.
+    static let kubernetesTenants = PeerCall<Void, Set<String>>(120, .empty, .json, timeout: .seconds(4))
+
     private static let unixTime = PeerCodec<Int64>.binary(
         write: { $0.number(UInt64(bitPattern: $1)) }, read: { Int64(bitPattern: try $0.number()) })
 }

@@ -48,6 +48,8 @@ struct NodeCommand: AsyncParsableCommand {
     var logFormat = LogFormat.text
     @Option(help: "The number of daily snapshots that a voter keeps in its data directory; 0 disables them.")
     var keepSnapshots = 7
+    @Option(help: "A TCP port at which the node serves /metrics over plain HTTP, without authentication.")
+    var metricsPort: UInt16?
     @Option(help: .hidden) var kubernetesApiServer: String?
     @Option(help: .hidden) var snapshotSeconds: UInt16?
     @Option(help: .hidden) var certificateSeconds = Founding.certificateLifetime
@@ -55,6 +57,7 @@ struct NodeCommand: AsyncParsableCommand {
 
     mutating func validate() throws {
         if !(1...64).contains(threads) { throw ValidationError("--threads: use 1 to 64") }
+        if metricsPort == 0 { throw ValidationError("--metrics-port: use 1 to 65535") }
         if !(0...365).contains(keepSnapshots) { throw ValidationError("--keep-snapshots: use 0 to 365") }
     }
 
@@ -81,6 +84,7 @@ struct NodeCommand: AsyncParsableCommand {
         configuration.datapath = datapath
         configuration.followsAddress = followAddress
         configuration.kubernetesAPIServer = kubernetesApiServer
+        configuration.metricsPort = metricsPort
         configuration.threads = threads
         configuration.joinsSegments = largeSegments
         configuration.certificateLifetime = certificateSeconds

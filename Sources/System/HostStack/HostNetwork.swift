@@ -44,6 +44,8 @@ package struct HostNetwork: Sendable, Equatable {
     package var forwarding: Set<AddressFamily> = []
     /// NICs that receive frames for any MAC.
     package var promiscuous: Set<String> = []
+    /// The lowest values of sysctls, by path. They are never lowered again.
+    package var minimums: [String: Int] = [:]
 
     /// The mark of frames between a shared NIC's pair and the NIC.
     package static let sharingMark: UInt32 = 0x5e00_0400

@@ -71,6 +71,10 @@ struct HostSettings {
         let before = turnedOn
         defer { if turnedOn != before { save() } }
         for family in network.forwarding { try forward(family, state) }
+        // Most of these exist only in the first network namespace.
+        for (name, least) in network.minimums where sysctlValue(name).flatMap({ Int($0) }) ?? least < least {
+            setSysctl(name, "\(least)")
+        }
         for link in state.links {
             let isWanted = network.promiscuous.contains(link.name)
             guard isWanted ? !link.has(.promiscuous) : turnedOn.contains(link.name) else { continue }

@@ -38,9 +38,10 @@ package final class TLSContext: @unchecked Sendable {  // OpenSSL locks it, and 
     ///   - identity: own certificate and its key. Clients may have none.
     ///   - authorities: trusted signers of peers' certificates.
     ///   - oldest: oldest accepted version.
+    ///   - trustsIntermediates: whether an authority needn't be a root.
     package init(
         identity: (certificate: Certificate, key: PrivateKey)?, authorities: [Certificate], verification: Verification,
-        expiry: Expiry = .checkedBySystemClock, oldest: Version = .tls13
+        expiry: Expiry = .checkedBySystemClock, oldest: Version = .tls13, trustsIntermediates: Bool = false
     ) throws(TLSError) {
         guard let context = SSL_CTX_new(TLS_method()) else { throw .library() }
         handle = context
@@ -65,6 +66,9 @@ package final class TLSContext: @unchecked Sendable {  // OpenSSL locks it, and 
         }
         if case .leftToCaller = expiry {
             X509_VERIFY_PARAM_set_flags(SSL_CTX_get0_param(context), UInt(X509_V_FLAG_NO_CHECK_TIME))
+        }
+        if trustsIntermediates {
+            X509_VERIFY_PARAM_set_flags(SSL_CTX_get0_param(context), UInt(X509_V_FLAG_PARTIAL_CHAIN))
         }
         let mode =
             switch verification {

@@ -68,10 +68,19 @@ package enum Questions {
     ]
 
     /// Answers a question that another node forwarded.
-    package static func answer(forwarded bytes: [UInt8], on node: any ReportSource) async throws -> [UInt8] {
+    ///
+    /// - Parameter isViewer: whether the caller may neither capture packets nor end connections.
+    package static func answer(forwarded bytes: [UInt8], on node: any ReportSource, isViewer: Bool = false) async throws
+        -> [UInt8]
+    {
         let request = try JSONDecoder().decode([String: [String: String]].self, from: Data(bytes))
         for question in plain + [trace, metrics, measures, observations, frames, endConnection, summary, series] {
-            if let arguments = request[question.name] { return try await question.response(arguments, on: node) }
+            guard let arguments = request[question.name] else { continue }
+            if isViewer, [frames.name, endConnection.name].contains(question.name) {
+                throw StoreRefusal.refused(
+                    "only voters may ask for that", "use a voter instead: selvage cluster list shows them")
+            }
+            return try await question.response(arguments, on: node)
         }
         throw StoreRefusal.refused("this version doesn't support that query", "upgrade the node")
     }
@@ -100,7 +109,7 @@ package protocol ReportSource: Sendable {
     @available(*, noasync)
     func roles(_ status: ReplicaStatus?) -> HostRoles
     /// The host's part in a packet that a router sends it, in words.
-    func followOutside(_ key: FlowKey, from router: DevicePath) -> (text: String, isDropped: Bool)
+    func followOutside(_ key: FlowKey, from router: DevicePath) -> OutboundStep
     func followInbound(_ request: ConnectionTuple) -> InboundStep
     func members(of pool: String) -> [MemberAnswer]
     /// - Parameter status: `nil` while the node stops.

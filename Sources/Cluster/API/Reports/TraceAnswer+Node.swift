@@ -56,3 +56,16 @@ extension TraceAnswer {
             egress: [], detours: [])
     }
 }
+
+extension TraceAnswer {
+    /// Adds the packet's way from a published port on. That part decides the verdict.
+    mutating func append(_ rest: TraceAnswer) {
+        if origins != nil || rest.origins != nil {
+            origins = (origins ?? steps.map { _ in "" }) + (rest.origins ?? rest.steps.map { _ in "" })
+            summary = (summary ?? []) + (rest.summary ?? [])
+        }
+        steps += rest.steps
+        detours += rest.detours
+        (verdict, egress, denial) = (rest.verdict, rest.egress, rest.denial)
+    }
+}

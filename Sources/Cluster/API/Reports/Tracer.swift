@@ -183,7 +183,7 @@ struct Tracer {
     private func answer(_ verdict: Verdict, _ frame: [UInt8], _ path: PortPath, _ topology: Topology) -> TraceAnswer {
         var layout = PacketLayout()
         let key = frame.withUnsafeBytes { FlowKey(parsing: $0.bytes, layout: &layout) }
-        let onHost = followOutside(verdict, frame)
+        let (onHost, onward) = followOutside(verdict, frame) ?? (nil, nil)
         let outcome: TraceVerdict
         if let onHost, onHost.isDropped {
             outcome = .dropped(reason: onHost.text, notifiesSender: false)
@@ -212,15 +212,17 @@ struct Tracer {
         var steps = agent.spoofedSources()[path].map { [["source", path.description, $0]] } ?? []
         steps += verdict.trace.map { [$0.stage, $0.object, $0.text] }
         if let onHost { steps.append(["host", agent.host, onHost.text]) }
-        return TraceAnswer(
+        var answer = TraceAnswer(
             host: agent.host, revision: topology.revision,
             steps: steps, verdict: outcome.description,
             match: verdict.mask.describe(key).map { [$0.field, $0.value] }, flow: flow,
             egress: egress(verdict), detours: detours(verdict, frame), denial: TraceDenial(verdict, in: topology))
+        answer.onward = onward
+        return answer
     }
 
     /// `nil` unless the packet leaves by a router's way out on this host.
-    private func followOutside(_ verdict: Verdict, _ frame: [UInt8]) -> (text: String, isDropped: Bool)? {
+    private func followOutside(_ verdict: Verdict, _ frame: [UInt8]) -> (step: OutboundStep?, onward: String?)? {
         let exits = Set(verdict.trace.filter { $0.stage == "out" }.map(\.object))
         let router = agent.topology.outsideRouters.first {
             exits.contains("\(PortPath(outsideOf: $0.path, on: agent.host))")
@@ -228,8 +230,12 @@ struct Tracer {
         guard let router, let output = verdict.outputs.last else { return nil }
         var layout = PacketLayout()
         let sent = verdict.frame(frame, leavingAs: output.header)
-        return node.followOutside(
-            sent.withUnsafeBytes { FlowKey(parsing: $0.bytes, layout: &layout) }, from: router.path)
+        let key = sent.withUnsafeBytes { FlowKey(parsing: $0.bytes, layout: &layout) }
+        let step = node.followOutside(key, from: router.path)
+        guard let source = step.source, [IPProtocol.tcp, IPProtocol.udp].contains(key.ipProtocol)
+        else { return (step, nil) }
+        let address = source.family == .ipv4 ? "\(key.ipDestination)" : "[\(key.ipDestination)]"
+        return (step, "\(IPProtocol.name(of: key.ipProtocol)) to \(address):\(key.destinationPort) from \(source)")
     }
 
     /// Packets that come back from services. The API has the hosts of these ports continue the trace.

@@ -115,6 +115,16 @@ extension Replica {
                 transport.warn("rejected a change that only voters may make", about: node)
                 return transport.send(.refusal(number: number, .forbidden), to: node, .urgent)
             }
+            if !voters.contains(node),
+                let refusal = withState({
+                    $0.isRestricted(node) ? $0.refusal(ofRestricted: transaction, by: node) : nil
+                })
+            {
+                if refusal == .forbidden {
+                    transport.warn("rejected a change beyond the node's own host and pods", about: node)
+                }
+                return transport.send(.refusal(number: number, refusal), to: node, .urgent)
+            }
         } catch {
             transport.warn("rejected a change that this version can't decode: \(error)", about: node)
             return transport.send(.refusal(number: number, .unsupportedCommand), to: node, .urgent)

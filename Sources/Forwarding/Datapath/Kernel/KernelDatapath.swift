@@ -221,7 +221,7 @@ package final class KernelDatapath: Datapath, @unchecked Sendable {  // `control
                 try encryption.start(port: port)
             case .vxlan(_, let port):
                 interface = KernelDatapath.vxlanInterface
-                if !interfaceExists(interface) { try RouteNetlink().addVXLAN(interface, port: port) }
+                try Self.ensureVXLANInterface(port: port)
             }
             let route = try RouteNetlink()
             if case .interface = specification {
@@ -244,6 +244,17 @@ package final class KernelDatapath: Datapath, @unchecked Sendable {  // `control
                 interface: HostInventory.PortInterface(interface, index: index, isOwn: KernelDatapath.isOwn(interface)))
             return PortNumber(number)
         }
+    }
+
+    /// The alias tells a later run about an unusual port.
+    private static func ensureVXLANInterface(port: UInt16) throws {
+        let (route, alias) = (try RouteNetlink(), port == VXLAN.port ? "" : "UDP port \(port)")
+        if let existing = try route.link(named: vxlanInterface) {
+            if (existing.alias.hasPrefix("UDP port ") ? existing.alias : "") == alias { return }
+            try route.remove(vxlanInterface)
+        }
+        try route.addVXLAN(vxlanInterface, port: port)
+        if !alias.isEmpty { try route.setAlias(vxlanInterface, alias) }
     }
 
     /// Removes a port, and its tunnel interface if it has one, even one of an earlier run.

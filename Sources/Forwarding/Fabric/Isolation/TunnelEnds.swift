@@ -9,12 +9,14 @@ struct TunnelEnds: Sendable {
     private(set) var udpPorts = [VXLAN.port]
     /// One bit for each first byte of ``addresses``. Most packets need no more than this.
     private var firstBytes: InlineArray<4, UInt64> = [0, 0, 0, 0]
+    private var portOfHosts = VXLAN.port
     private var ofHosts: [UInt32] = []
     private var ofPorts: [Int32: VXLANEnd] = [:]
 
     init() {}
 
     init(_ topology: Topology) {
+        portOfHosts = topology.tunnelPort
         ofHosts = topology.hosts.values.flatMap(\.tunnelAddresses.values).compactMap { $0.v4?.bits }
         compile()
     }
@@ -28,7 +30,7 @@ struct TunnelEnds: Sendable {
 
     private mutating func compile() {
         addresses = Set(ofHosts + ofPorts.values.compactMap { $0.local?.bits }).sorted()
-        udpPorts = Set([VXLAN.port] + ofPorts.values.map(\.port)).sorted()
+        udpPorts = Set([portOfHosts] + ofPorts.values.map(\.port)).sorted()
         firstBytes = [0, 0, 0, 0]
         for address in addresses { firstBytes[Int(address >> 30)] |= 1 &<< UInt64(address >> 24) }
     }

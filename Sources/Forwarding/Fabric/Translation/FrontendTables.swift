@@ -18,7 +18,7 @@ package struct FrontendRecord: Sendable {
 
 /// The endpoints of one router's frontends.
 struct RouterFrontends: Sendable {
-    /// A published VIP object also has its entry port at the unspecified address.
+    /// A published VIP object also has its entry port at the unspecified address. See also ``FrontendTables/anyNodeAddress(_:)``.
     var frontends = EndpointIndex.empty
     /// Only those of VIP objects: see ``ServerTable`` for the others.
     var servers = EndpointIndex.empty
@@ -32,6 +32,11 @@ package struct FrontendTables: Sendable {
     private var ofObject = TreeDictionary<DevicePath, [Int32]>()
     private var ofLists: [DevicePath: (indices: [Int32], endpoints: Set<EndpointRecord>)] = [:]
     private var free: [Int32] = []
+
+    /// The address at which the index lists the VIP objects of all hosts' own addresses. No router forwards to it.
+    package static func anyNodeAddress(_ family: AddressFamily) -> IPAddress {
+        family == .ipv4 ? IPAddress(IPv4Address(bits: 0x7f00_0001)) : IPAddress(high: 0, low: 1, family: .ipv6)
+    }
 
     /// Compiles changed VIP objects. Returns the routers whose endpoints may have changed.
     mutating func update(
@@ -130,7 +135,7 @@ extension Frontend {
 }
 
 extension VIP {
-    /// Its own addresses, and its entry port in each family.
+    /// Its own addresses, its entry port in each family, and its port at a Node's addresses.
     fileprivate var servedFrontends: [Frontend] {
         let all = frontends
         let entries = (isPublished ? Transit.families : []).compactMap { family -> Frontend? in
@@ -141,7 +146,15 @@ extension VIP {
             entry.isAnnounced = false
             return entry
         }
-        return all.filter(\.isInRouter) + entries
+        let nodePorts = all.filter {
+            $0.isAtAllAddresses && ($0.hosts == [] || ownership.owner == KubernetesCluster.owner)
+        }.map { published in
+            var frontend = published
+            frontend.address = published.address.map { FrontendTables.anyNodeAddress($0.family) }
+            frontend.isAnnounced = false
+            return frontend
+        }
+        return all.filter(\.isInRouter) + entries + nodePorts
     }
 
     fileprivate func servers(_ index: Int32 = -1, in topology: Topology) -> Set<EndpointRecord> {

@@ -31,7 +31,9 @@ extension Topology {
     /// Ports that link a router to bridges with machines that it redirects connections to.
     func hairpins(of router: Router) -> Set<PortPath> {
         // Finding the links with members would read all pools.
-        if vips.count(of: router.path) > 0 { return Set(bridgeLinks(of: router.path).map(\.path)) }
+        if vips.count(of: router.path) > 0 || !router.translation.nodeAddresses.isEmpty {
+            return Set(bridgeLinks(of: router.path).map(\.path))
+        }
         if router.translation.virtual.isEmpty, router.translation.rules.isEmpty { return [] }
         let links = bridgeLinks(of: router.path)
         if links.isEmpty { return [] }

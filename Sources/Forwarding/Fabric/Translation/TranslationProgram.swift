@@ -31,6 +31,8 @@ package struct TranslationView {
     package var router: Tag
     /// See ``Translation/vipEntries``; 0: none.
     package var vipEntryNumber: UInt16
+    /// See ``Translation/nodeAddresses``; `nil`: none.
+    package var nodeAddresses: AddressGroupView?
     package var frontends = EndpointIndex.empty.view
     /// Whether the router has VIP objects. ``redirected`` and ``internalAddresses`` lack their servers.
     package var hasVIPObjects = false
@@ -171,6 +173,7 @@ final class TranslationProgram: @unchecked Sendable {  // written in `init` only
             ChainSource(router.path, sourceLines, group: group), tag: .router(router.path), kind: .translation)
         let programs = [
             returns, Set(translation.answered.map { Prefix($0, length: $0.family.width) }),
+            Set(translation.nodeAddresses.map { Prefix($0) }),
         ].map { AddressGroupProgram(.router(router.path), $0) }
         var entries = ruleServers.entries
         for (name, use) in poolUses { entries += use.entries(of: members(name)) }
@@ -187,7 +190,8 @@ final class TranslationProgram: @unchecked Sendable {  // written in `init` only
             internalAddresses: servers.internalAddresses.view, answered: programs[1].view,
             serverPorts: servers.ports, targetPorts: servers.targetPorts,
             publishes: publishes, router: .router(router.path),
-            vipEntryNumber: translation.vipEntries.first.map(Transit.number) ?? 0)
+            vipEntryNumber: translation.vipEntries.first.map(Transit.number) ?? 0,
+            nodeAddresses: translation.nodeAddresses.isEmpty ? nil : programs[2].view)
         view = viewArena.keep([made.adding(self.vips)])
         sets = programs
         self.arena = arena

@@ -8,7 +8,7 @@ package struct VIPReadiness: Sendable {
     package struct Offer: Sendable, Equatable {
         /// The first router with a VIP at the address. It decides between LAN and BGP.
         package var router: DevicePath
-        /// The address's VIPs that work here, and those of them that don't depend on leaving members.
+        /// The address's VIPs that work here, and those of them that depend neither on leaving members nor on a standby host.
         package var working: UInt16 = 0
         package var staying: UInt16 = 0
     }
@@ -86,9 +86,9 @@ package struct VIPReadiness: Sendable {
         if let port = vip.healthPort { share.servers[port] = Set(members.filter { !$0.isLeaving }.map(\.address)) }
         for address in vip.addresses where vip.isAnnounced && !address.isUnspecified {
             let own = members.filter { $0.address.family == address.family }
+            let stays = !vip.standbyHosts.contains(host) && (isAnywhere || own.contains { !$0.isLeaving })
             share.offers[address] = Offer(
-                router: vip.routerPath, working: isAnywhere || !own.isEmpty ? 1 : 0,
-                staying: isAnywhere || own.contains { !$0.isLeaving } ? 1 : 0)
+                router: vip.routerPath, working: isAnywhere || !own.isEmpty ? 1 : 0, staying: stays ? 1 : 0)
         }
         return share
     }

@@ -13,6 +13,7 @@ extension Simulator {
         acceptsAnyEdge: Bool
     ) -> TrackingObstacle? {
         if prefersOwnUplink(delivery.port, to: client) { return .asymmetric }
+        if leavesByServersHost(from: client, to: delivery.port) { return .asymmetric }
         let saved = (verdict: verdict, original: original, key: key, written: written)
         var trip = RoundTrip(client: client, request: original.reply.reply, steps: ruleSteps)
         trip.entryHost = isPublished(from: client) ? scope.ownEntryNumber : 0
@@ -24,6 +25,16 @@ extension Simulator {
         verdict.mask.formUnion(trip.mask)
         addTags(trip.tags)
         return obstacle
+    }
+
+    /// Whether a host has routed a request to another host's workload. Nothing then leads the replies back to the first.
+    private mutating func leavesByServersHost(from client: PortIndex, to server: PortIndex) -> Bool {
+        guard portRecords[Int(client.value)].isOutside, portRecords[Int(server.value)].attachment == .remote,
+            !isPublished(from: client)
+        else { return false }
+        let transit = Transit.network(original.ipSource.family)
+        verdict.mask.includeSource(prefix: transit.length)
+        return !transit.contains(original.ipSource)
     }
 
     struct RoundTrip {

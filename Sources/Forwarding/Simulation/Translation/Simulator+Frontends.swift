@@ -18,15 +18,26 @@ extension Simulator {
         var address = key.ipDestination
         // A router with entry addresses has matched such a destination in full.
         let isEntry = Transit.isEntry(address) && Transit.number(of: address) == view.pointee.vipEntryNumber
+        let isFromHost = portRecords[Int(place.inPort)].isOutside
+        // An entry without NAT is from before the hosts were dedicated. The host still translates its connection.
+        let hasPlainEntry = assumed?.role == .request && assumed?.target == 0
+        let isToNode = !isFromHost && readNodeAddress(isSource: false, view)
+        if isToNode, hasPlainEntry { return .none }
+        translating.isToNode = isToNode
         if isEntry {
             address = Prefix.all(address.family).address
             verdict.mask.include(.destinationPort)
             depend(on: .entryPort(key.destinationPort, router: place.device))
-        } else if !readAddress(isSource: false, in: view.pointee.frontends, view) {
+        } else if !readAddress(isSource: false, in: view.pointee.frontends, view), !isToNode {
             return .none
         }
-        let (index, range) = view.pointee.frontends.find(address, key.destinationPort, key.ipProtocol)
-        guard readPort(key.destinationPort, isSource: false, in: range), let index else { return .none }
+        var found = readFrontend(at: address, view)
+        if found == nil, isToNode {
+            let anyNode = FrontendTables.anyNodeAddress(address.family)
+            depend(onServer: anyNode, view)
+            found = readFrontend(at: anyNode, view)
+        }
+        guard let index = found else { return .none }
         let frontend = fabric.tables.policy.frontends.records[Int(index)]
         var target = frontend.target
         guard case .object(let path) = frontend.source else {
@@ -35,22 +46,47 @@ extension Simulator {
             if isTracing { noteRule(reference) }
             return .target(target)
         }
-        translating.isExternal = frontend.announcers != nil && portRecords[Int(place.inPort)].isOutside
+        translating.isExternal = frontend.announcers != nil && isFromHost
         let isPublished = isEntry || translating.isExternal
         if isTracing {
             let service = "\(IPProtocol.name(of: key.ipProtocol)) port \(key.destinationPort &+ target.portOffset)"
             noteDevice("vip", path, service + (isPublished ? ", published" : ""))
         }
-        guard frontend.clients.isEmpty || frontend.clients.contains(where: { readSource(in: $0) }) else {
+        guard frontend.clients.isEmpty || isClient(among: frontend.clients, isFromHost: isFromHost, view) else {
             if isTracing { noteDevice("vip", path, "\(key.ipSource) isn't an allowed client") }
             drop(.clientNotAllowed, at: place.inPort)
             return .refused
         }
-        if isPublished, frontend.externalPool != target.pool, !readSource(in: Transit.network(address.family)) {
+        if isPublished, frontend.externalPool != target.pool, !readSource(in: Transit.network(address.family)),
+            !readNodeAddress(isSource: true, view)
+        {
             target.pool = frontend.externalPool
         }
         if let tag = fabric.tables.policy.pool(target.pool, address.family)?.tag { depend(on: tag) }
         return .target(target)
+    }
+
+    private mutating func readFrontend(at address: IPAddress, _ view: UnsafePointer<TranslationView>) -> Int32? {
+        let (index, range) = view.pointee.frontends.find(address, key.destinationPort, key.ipProtocol)
+        return readPort(key.destinationPort, isSource: false, in: range) ? index : nil
+    }
+
+    /// A list that names the transit network also admits a dedicated host, although that keeps its own address.
+    private mutating func isClient(among clients: [Prefix], isFromHost: Bool, _ view: UnsafePointer<TranslationView>)
+        -> Bool
+    {
+        if clients.contains(where: { readSource(in: $0) }) { return true }
+        let transit = Transit.network(key.ipSource.family)
+        return isFromHost && clients.contains(where: transit.overlaps) && readNodeAddress(isSource: true, view)
+    }
+
+    /// Whether the packet's source or destination is among ``Translation/nodeAddresses``.
+    mutating func readNodeAddress(isSource: Bool, _ view: UnsafePointer<TranslationView>) -> Bool {
+        guard let nodeAddresses = view.pointee.nodeAddresses else { return false }
+        let address = isSource ? key.ipSource : key.ipDestination
+        let (isMember, bits) = nodeAddresses.holds(address)
+        includeAddress(isSource: isSource, prefix: isMember ? 128 : rounded(bits, address.family.width))
+        return isMember
     }
 
     /// Whether the router redirects connections to the packet's source or destination. The flow matches the bits that decide it.

@@ -127,6 +127,10 @@ extension Simulator {
         } else if let target {
             request = sourceRequest(target, tuple, place, toward: next)
             if request == nil { return refuse(.notTranslatable, place) }
+        } else if returnsToOwnNode(view, place) {
+            // One zone can't hold the entries of both client and server.
+            if assumed != nil { return obstruct(.sourceNAT) }
+            request = nil
         } else if place.inPort == place.outPort && !translating.isDirect || portRecords[Int(place.inPort)].isMonitor {
             // Hairpin: the server would answer the client directly, from an address that the client didn't contact.
             if let port = neighborPort(view, place, tuple, of: original, toward: next) {
@@ -163,6 +167,13 @@ extension Simulator {
         case .pending: return refuse(.portsExhausted, place)
         case .exhausted: return refuse(lacking: .sourcePorts, place)
         }
+    }
+
+    /// Whether an external client is sent to a server of the dedicated host that it came in by. That host steers the replies
+    /// back by itself, so the client keeps its address.
+    private mutating func returnsToOwnNode(_ view: UnsafePointer<TranslationView>, _ place: FilterContext) -> Bool {
+        place.inPort == place.outPort && portRecords[Int(place.outPort)].isOutside && published?.needsSourceNAT == false
+            && readNodeAddress(isSource: false, view) && !readNodeAddress(isSource: true, view)
     }
 
     private mutating func refuse(lacking ports: Shortage.Resource, _ place: FilterContext) -> Bool {

@@ -35,7 +35,9 @@ struct TranslationProgress {
     var firstConnection: Int?
     /// Whether a host has sent the packet to an announced VIP's own address.
     var isExternal = false
-    /// The connection of such a client, if the packet is a reply or an ICMP error for it.
+    /// Whether a workload has sent it to one of ``Translation/nodeAddresses``.
+    var isToNode = false
+    /// The connection of an external client, if the packet is a reply or an ICMP error for it.
     var externalReply: TranslationMatch?
 }
 
@@ -108,6 +110,8 @@ extension Simulator {
             return noteDirect(view, place, packet)
         }
         guard lookUp(place, packet) else { return false }
+        // The host may know this connection. This router would know one of its own.
+        if translating.isToNode, assumed == nil, translating.match == nil, isAmidConnection { return true }
         if mayReturn, isUnknownDatagram, !Transit.isEntry(key.ipDestination),
             readPort(key.destinationPort, isSource: false, in: .translation)
         {

@@ -10,6 +10,10 @@ package struct Pod: Sendable, Equatable {
     let uuid: String
     let labels: [String: String]
     let ports: Set<NamedPort>
+    let host: String
+    private(set) var quality = PortQuality()
+    /// The parts that have no effect.
+    private(set) var problems: [String] = []
 
     /// `nil` for a pod that isn't scheduled, has ended, or uses its host's network.
     package init?(_ value: Value) {
@@ -18,13 +22,42 @@ package struct Pod: Sendable, Equatable {
         else { return nil }
         (uid, labels) = (value.uid, value.labels)
         // The runtime knows a static pod by the hash of its file.
-        uuid = ObjectNames.uuid(ofPod: value["metadata"]?["annotations"]?["kubernetes.io/config.mirror"]?.text ?? uid)
+        uuid = ObjectNames.uuid(ofPod: value.annotation("kubernetes.io/config.mirror") ?? uid)
+        host = ObjectNames.host(ofNode: spec["nodeName"]?.text ?? "")
         let containers =
             spec.list("containers") + spec.list("initContainers").filter { $0["restartPolicy"] == "Always" }
         ports = Set(
             containers.flatMap { $0.list("ports") }.compactMap { NamedPort($0, number: "containerPort") }.filter {
                 !$0.name.isEmpty
             })
+        quality.egress = limit("kubernetes.io/egress-bandwidth", of: value)
+        quality.ingress = limit("kubernetes.io/ingress-bandwidth", of: value)
+        if containers.flatMap({ $0.list("ports") }).contains(where: { $0["hostIP"]?.address == IPAddress("::1") }) {
+            problems.append("Linux can't forward a hostPort at ::1; use another hostIP")
+        }
+    }
+
+    private mutating func limit(_ annotation: String, of value: Value) -> RateLimit? {
+        guard let text = value.annotation(annotation) else { return nil }
+        guard let bits = Self.quantity(text), bits > 0 else {
+            problems.append("the annotation \(annotation) is ignored; write bits per second, such as 10M")
+            return nil
+        }
+        let rates = RateLimit.rates
+        return RateLimit(kilobits: UInt32(min(max(bits / 1000, Double(rates.lowerBound)), Double(rates.upperBound))))
+    }
+
+    /// Reads Kubernetes' notation for amounts, such as `1.5M`, `100Mi` and `1e6`.
+    static func quantity(_ text: String) -> Double? {
+        var (number, factor) = (text[...], 1.0)
+        for (power, unit) in zip(1..., ["k", "M", "G", "T", "P"]) {
+            for (suffix, base) in [(unit, 1000), (unit.uppercased() + "i", 1024)] where text.hasSuffix(suffix) {
+                number = text.dropLast(suffix.count)
+                factor = Double(Array(repeating: base, count: power).reduce(1, *))
+            }
+        }
+        guard number.allSatisfy("0123456789.eE+".contains), let value = Double(number) else { return nil }
+        return value * factor
     }
 }
 
@@ -47,12 +80,16 @@ package struct Namespace: Sendable, Equatable {
     package init(_ value: Value) { labels = value.labels }
 }
 
-/// The addresses of a Node.
+/// The addresses of a Node, and whether it should announce those of load balancers.
 package struct NodeAddresses: Sendable, Equatable {
     let addresses: [IPAddress]
+    let isStandby: Bool
 
     package init(_ value: Value) {
         addresses = (value["status"]?.list("addresses") ?? []).compactMap { $0["address"]?.address }
+        isStandby =
+            value["spec"]?["unschedulable"] == true
+            || value.labels["node.kubernetes.io/exclude-from-external-load-balancers"] != nil
     }
 }
 
@@ -72,6 +109,11 @@ extension Value {
     var labels: [String: String] {
         Dictionary((self["metadata"]?["labels"]?.members ?? []).map { ($0.key, $0.value.text ?? "") }) { $1 }
     }
+    /// The value of the first of these annotations that exists.
+    func annotation(_ keys: String...) -> String? {
+        keys.compactMap { self["metadata"]?["annotations"]?[$0]?.text }.first
+    }
+
     var transport: PublishedPort.Transport? { .init(rawValue: self["protocol"]?.text?.lowercased() ?? "tcp") }
     var port: UInt16? { text.flatMap { UInt16($0) }.flatMap { $0 == 0 ? nil : $0 } }
     var address: IPAddress? { text.flatMap { IPAddress($0) } }

@@ -13,7 +13,9 @@ package struct ServiceSpec: Sendable, Equatable {
     struct LoadBalancer: Sendable, Equatable {
         /// False if `loadBalancerClass` names another implementation.
         var isOurs: Bool
+        /// From `loadBalancerIP`.
         var requested: IPAddress?
+        var annotations: LoadBalancerAnnotations
         /// Those of its status, except proxies'.
         var addresses: [IPAddress]
         /// `nil` if one of the ranges can't be read.
@@ -31,6 +33,8 @@ package struct ServiceSpec: Sendable, Equatable {
     let isExternalLocal: Bool
     let prefersSameNode: Bool
     let loadBalancer: LoadBalancer?
+    let selector: [String: String]
+    let prefersSameZone: Bool
 
     var families: [AddressFamily] { clusterIPs.map(\.family) }
 
@@ -52,12 +56,20 @@ package struct ServiceSpec: Sendable, Equatable {
         isInternalLocal = spec["internalTrafficPolicy"] == "Local"
         isExternalLocal = spec["externalTrafficPolicy"] == "Local"
         prefersSameNode = spec["trafficDistribution"] == "PreferSameNode"
-        loadBalancer = spec["type"] == "LoadBalancer" ? LoadBalancer(spec, status: value["status"] ?? .null) : nil
+        loadBalancer = spec["type"] == "LoadBalancer" ? LoadBalancer(spec, of: value) : nil
+        selector = Dictionary((spec["selector"]?.members ?? []).map { ($0.key, $0.value.text ?? "") }) { $1 }
+        let hints = value.annotation(
+            "service.kubernetes.io/topology-mode", "service.kubernetes.io/topology-aware-hints")
+        prefersSameZone =
+            ["PreferClose", "PreferSameZone"].contains(spec["trafficDistribution"]?.text)
+            || hints?.lowercased() == "auto"
     }
 }
 
 extension ServiceSpec.LoadBalancer {
-    fileprivate init(_ spec: Value, status: Value) {
+    fileprivate init(_ spec: Value, of service: Value) {
+        let status = service["status"] ?? .null
+        annotations = LoadBalancerAnnotations(service)
         isOurs = [nil, "selvage"].contains(spec["loadBalancerClass"]?.text)
         requested = spec["loadBalancerIP"]?.address
         addresses = (status["loadBalancer"]?.list("ingress") ?? []).filter { $0["ipMode"] != "Proxy" }.compactMap {

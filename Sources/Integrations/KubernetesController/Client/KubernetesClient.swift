@@ -26,12 +26,33 @@ package struct KubernetesClient: Sendable {
         let latest = Mutex<(pem: [String], context: TLSContext)?>(nil)
     }
 
+    /// The server that requests go to. After a request without response, the next one is tried.
+    private final class Servers: Sendable {
+        /// `nil`: the configured one.
+        let current = Mutex<Server?>(nil)
+        let others = Mutex<@Sendable () -> [Server]>({ [] })
+
+        func skip(_ failed: Server?) {
+            let all = [nil] + others.withLock { $0 }()
+            current.withLock { current in
+                guard current == failed else { return }
+                current = all[((all.firstIndex(of: failed) ?? 0) + 1) % all.count]
+            }
+        }
+    }
+
+    struct Server: Sendable, Equatable {
+        var address: IPAddress
+        var port: Int
+    }
+
     private let load: @Sendable () throws -> Kubeconfig
     private let cache = ContextCache()
+    private let servers = Servers()
 
     package init(kubeconfig path: String) async throws {
         load = { try Kubeconfig(Kubeconfig.Source.file(path).read(), path: path) }
-        _ = try await Self.fileThread.get().run { [self] in try connection(timeoutSeconds: 1) }
+        _ = try await Self.fileThread.get().run { [self] in try connection(to: nil, timeoutSeconds: 1) }
     }
 
     /// Uses the service account of the pod that this process runs in.
@@ -41,7 +62,19 @@ package struct KubernetesClient: Sendable {
         load = { [config] in config }
     }
 
-    func serverAddress() async throws -> (address: IPAddress?, port: Int) {
+    var currentServer: Server? { servers.current.withLock { $0 } }
+
+    func fallBack(to others: @escaping @Sendable () -> [Server]) { servers.others.withLock { $0 = others } }
+
+    /// A cheap request that any API server answers. Returns the revision of its store.
+    func probe(timeoutSeconds: Int64) async throws -> UInt64? {
+        try await request("GET", "/api/v1/namespaces?limit=1", timeoutSeconds: timeoutSeconds) {
+            let list = try Self.parse(await $0.collect(maxBytes: Self.bodyBytes).body)
+            return list["metadata"]?["resourceVersion"]?.text.flatMap { UInt64($0) }
+        }
+    }
+
+    package func serverAddress() async throws -> (address: IPAddress?, port: Int) {
         let config = try await Self.fileThread.get().run(load)
         return (IPAddress(config.host), config.port)
     }
@@ -69,12 +102,16 @@ package struct KubernetesClient: Sendable {
         timeoutSeconds: Int64 = 15, read: (StreamingResponse) async throws -> Output
     ) async throws -> Output {
         let request = "\(method) \(path.prefix { $0 != "?" })"
+        let server = currentServer
+        var hasResponse = false
         do {
             let (client, prefix) = try await Self.fileThread.get().run {
-                try connection(timeoutSeconds: timeoutSeconds)
+                try connection(to: server, timeoutSeconds: timeoutSeconds)
             }
             let response = try await client.stream(
                 method, prefix + path, headers: [("Accept", "application/json")], body: body?.json ?? [], type: type)
+            // A proxy or an API server without etcd answers with one of these.
+            hasResponse = !(502...504).contains(response.status)
             if (200..<300).contains(response.status) { return try await read(response) }
             let message = try? await Value(json: response.collect(maxBytes: 1 << 16).body)["message"]?.text
             throw KubernetesError(
@@ -82,20 +119,28 @@ package struct KubernetesClient: Sendable {
                 status: response.status)
         } catch {
             try Task.checkCancellation()
+            if !hasResponse { servers.skip(server) }
             throw error as? KubernetesError
                 ?? KubernetesError(
                     "\(request): " + "\(error)".prefix { $0 != "\n" }.replacing("the node", with: "the API server"))
         }
     }
 
-    private func connection(timeoutSeconds: Int64) throws -> (client: APIClient, pathPrefix: String) {
-        let config = try load()
+    private func connection(to server: Server?, timeoutSeconds: Int64) throws -> (client: APIClient, pathPrefix: String)
+    {
+        var config = try load()
+        if let server {
+            (config.host, config.port, config.pathPrefix) = ("\(server.address)", server.port, "")
+            // Only API servers have this name. A kubelet's certificate from the same CA must not get the token.
+            config.serverName = "kubernetes.default.svc"
+        }
         let pem = try [config.authority, config.certificate, config.key].compactMap { try $0?.read() }
         let context = try cache.latest.withLock { latest in
             if let latest, latest.pem == pem { return latest.context }
             let context = try TLSContext(
                 identity: pem.count == 3 ? (Certificate(pem: pem[1]), PrivateKey(pem: pem[2])) : nil,
-                authorities: Certificate.all(pem: pem[0]), verification: .required, oldest: .tls12)
+                authorities: Certificate.all(pem: pem[0]), verification: .required, oldest: .tls12,
+                trustsIntermediates: true)
             latest = (pem, context)
             return context
         }

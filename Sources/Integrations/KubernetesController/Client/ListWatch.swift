@@ -58,9 +58,10 @@ package struct ListWatch<Object: Sendable & Equatable>: Sendable {
         return type != "BOOKMARK" && set(ResourceName(of: object), type == "DELETED" ? nil : decode(object))
     }
 
-    /// A watch resumes, unless its version has expired (410) or is ahead of the server's (504).
+    /// A watch resumes, unless its version has expired (410) or is ahead of the server's (504). Nor does it after a lost connection:
+    /// etcd may have been restored meanwhile, and a watch from a future version stays silent.
     mutating func fail(status: Int) {
-        if case .watch = next, status != 410, status != 504 { return }
+        if case .watch = next, ![0, 410, 504].contains(status) { return }
         restart()
     }
 

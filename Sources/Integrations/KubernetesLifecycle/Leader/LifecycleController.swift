@@ -17,6 +17,8 @@ package protocol ClusterAdministration: ReplicatedNode {
     func setRole(of name: String, to role: NodeRecord.Role, force: Bool, by caller: Caller) async throws
     func remove(_ name: String, force: Bool, by caller: Caller) async throws
     func finishUpgrade(force: Bool, by caller: Caller) async throws -> UpgradeAnswer
+    /// The MTU of the interface that this host's tunnels leave by.
+    func underlayMTU() async throws -> Int?
     /// Whether another voter has the key of the CA.
     func isAuthorityKept(without name: String) async -> Bool
     /// Starts a CA rotation if a removed member knows the key.
@@ -109,12 +111,6 @@ package struct LifecycleController: Reconciler {
                         remedy: $0.remedy)
                 }
             }
-            // A transaction of its own, so that a refused value doesn't keep pods from reaching new Nodes.
-            await attempt("let pods reach the Nodes", remedy: "add the nodes' networks to the chart's value reach") {
-                try await write { draft in
-                    draft.edit { ChartValues.extendReach(in: &$0, to: nodes.flatMap(\.addresses)) }
-                }
-            }
             let remedy = "start the hosts that are down, or delete their Nodes"
             let deleted = Set(info.hosts).subtracting(nodes.map(\.host))
             await attempt("change cluster membership", remedy: remedy) {
@@ -155,6 +151,9 @@ package struct LifecycleController: Reconciler {
         }
         info.cluster = cluster
         info.update(from: replica.state, nodes: nodes.map(\.host), now: replica.timeOfDay.now)
+        info.voters = nodes.filter { $0.isControlPlane || replica.state.node(named: $0.host)?.role == .voter }.map(
+            \.name
+        ).sorted()
         if info != stored { try await pod.write(info) }
         return info
     }
@@ -174,9 +173,14 @@ package struct LifecycleController: Reconciler {
         } else {
             serviceCIDRs = nil
         }
+        let isNew = replica.state.topology.kubernetesCluster(of: ChartPod.tenant) == nil
+        let mtu = isNew ? try await node.underlayMTU() : nil
         return try await write { draft in
-            try draft.edit {
-                try values.apply(to: &$0, serviceNetworks: networks, nodeAddresses: nodes.flatMap(\.addresses))
+            let format = draft.state.format
+            return try draft.edit {
+                try values.apply(
+                    to: &$0, serviceNetworks: networks, nodeAddresses: nodes.flatMap(\.addresses), format: format,
+                    underlayMTU: mtu)
             }
         }
     }

@@ -6,11 +6,20 @@ import Linux
 import Store
 
 /// The CNI plugin and its configuration, in the host's directories.
-enum CNIFiles {
+package enum CNIFiles {
     private static let plugin = "/opt/cni/bin/selvage"
     private static let loopback = "/opt/cni/bin/loopback"
     /// Runtimes use the first file in alphabetical order.
-    private static let configuration = "/etc/cni/net.d/05-selvage.conflist"
+    private static let name = "05-selvage.conflist"
+    private static let directory = "/etc/cni/net.d"
+    private static let configuration = "\(directory)/\(name)"
+
+    /// Other networks' files that the runtime prefers. Multus belongs there: it calls this plugin.
+    package static var preferredFiles: [String] {
+        ((try? FileManager.default.contentsOfDirectory(atPath: directory)) ?? []).filter { file in
+            file < name && !file.contains("multus") && [".conf", ".conflist", ".json"].contains(where: file.hasSuffix)
+        }.sorted()
+    }
 
     /// Writes the configuration last, because it makes the Node Ready.
     static func install() throws {
@@ -19,16 +28,19 @@ enum CNIFiles {
         // containerd needs this plugin. It is no link, so that installing the reference plugins can't overwrite ours.
         var existing = stat()
         if lstat(loopback, &existing) != 0 { try copy(program, to: loopback) }
-        let list: Value = [
-            "cniVersion": "1.0.0", "name": "selvage",
-            "plugins": [
-                [
-                    "type": "selvage", "bridge": .string("\(ChartPod.tenant)/pods"), "kubernetes": true,
-                    "socket": .string(ChartPod.socket), "capabilities": ["portMappings": true],
-                ]
-            ],
+        let old = try Files.read(configuration).flatMap { try? Value(json: $0) }
+        let list = list(updating: old)
+        if list.json != old?.json { try Files.replace(configuration, list.json, mode: 0o644) }
+    }
+
+    /// Keeps the plugins that other programs have chained, such as a service mesh.
+    static func list(updating old: Value?) -> Value {
+        let own: Value = [
+            "type": "selvage", "bridge": .string("\(ChartPod.tenant)/pods"), "kubernetes": true,
+            "socket": .string(ChartPod.socket), "capabilities": ["portMappings": true],
         ]
-        if try Files.read(configuration) != list.json { try Files.replace(configuration, list.json, mode: 0o644) }
+        let others = (old?["plugins"]?.items ?? []).filter { $0["type"] != "selvage" }
+        return ["cniVersion": "1.0.0", "name": "selvage", "plugins": .array([own] + others)]
     }
 
     /// The loopback plugin stays: the next network may rely on it.

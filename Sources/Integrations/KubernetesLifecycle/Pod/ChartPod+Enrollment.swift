@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 import Answers
-import Client
 import Consensus
 import Fields
 import Founding
@@ -8,6 +7,7 @@ import Glibc
 import KubernetesController
 import Linux
 import Log
+import Netlink
 import Store
 import TLS
 import Wire
@@ -83,7 +83,9 @@ extension ChartPod {
             try directory.setAside()
         }
         if directory.hasMember { return }
-        guard let own = try await node(nodeName), let address = own.tunnelAddress else {
+        let server = try await client.serverAddress().address
+        guard let own = try await node(nodeName), let address = own.tunnelAddress ?? Self.ownAddress(toward: server)
+        else {
             throw NodeError("Node \(nodeName) has no address", "check kubelet's --node-ip")
         }
         let host = address.family == .ipv6 ? "[\(address)]" : "\(address)"
@@ -106,18 +108,20 @@ extension ChartPod {
         Log.kubernetes.info("joined cluster \(info.cluster)")
     }
 
+    /// The source of the route to the API server. If that is a name or a local proxy, the default route counts.
+    private static func ownAddress(toward server: IPAddress?) -> IPAddress? {
+        let loopback = [IPAddress("127.0.0.1"), IPAddress("::1")]
+        let sources = [server, IPAddress("198.51.100.1"), IPAddress("2001:db8::1")].map { destination in
+            destination.flatMap { try? RouteNetlink().source(toward: $0) }
+        }
+        return sources.filter { !loopback.contains($0) }.compactMap(\.self).first
+    }
+
     private func bootstrap(_ member: Founding.Node, on own: KubernetesNode) async throws {
         let directory = Self.directory
-        var nodes: [KubernetesNode] = []
-        var next = ""
-        repeat {
-            let page = try await client.send("GET", "/api/v1/nodes?limit=50&continue=" + percentEncoded(next))
-            nodes += (page["items"]?.items ?? []).map(KubernetesNode.init)
-            if let obstacle = own.bootstrapObstacle(among: nodes) { throw KubernetesError(obstacle) }
-            next = page["metadata"]?["continue"]?.text ?? ""
-        } while !next.isEmpty
+        if let obstacle = own.bootstrapObstacle(among: try await nodes()) { throw KubernetesError(obstacle) }
         let encrypts = ChartValues(try await client.send("GET", "\(configMaps)/\(ChartValues.name)")).encrypts ?? false
-        guard encrypts || own.tunnelAddress?.family == .ipv4 else {
+        guard encrypts || member.tunnelAddress.flatMap({ IPAddress($0) })?.family == .ipv4 else {
             throw NodeError(
                 "Node \(nodeName) has no IPv4 address, which unencrypted tunnels need", "set the chart's value encrypt")
         }

@@ -12,6 +12,8 @@ import Linux
 final class HostLease {
     private static let lockFile = ChartPod.runDirectory + "/pod.lock"
     private static let socket = ChartPod.runDirectory + "/pod.sock"
+    /// Exists while the successor needs the ESP port for a socket of its own.
+    private static let needsPortFile = ChartPod.runDirectory + "/pod.needs-port"
     private static let handoverMilliseconds: Int32 = 60_000
 
     /// Processes that only keep their three standard descriptors open, and would end with their pod. The key of a message is
@@ -19,6 +21,22 @@ final class HostLease {
     private static let helpers = [["sel-guard", "hold-guard"], keeper]
     private static let keeper = ["sel-keeper", "keep-tunnels"]
     private static let lockKey: Int32 = -1
+
+    /// The descriptors of a helper process.
+    struct Helper {
+        fileprivate var key: Int32
+        fileprivate var descriptors: [Descriptor]
+
+        func start() throws {
+            guard descriptors.count == 3, helpers.indices.contains(Int(key >> 16)) else { return }
+            let arguments = helpers[Int(key >> 16)] + (key & 0xffff == 0 ? [] : ["\(key & 0xffff)"])
+            _ = try Spawn(
+                program: "/proc/self/exe", arguments: arguments, input: descriptors[0].number,
+                output: descriptors[1].number, error: descriptors[2].number, ownSession: true
+            ).start()
+            withExtendedLifetime(descriptors) {}
+        }
+    }
 
     private let lock: Descriptor
     /// Readable when a successor waits.
@@ -34,8 +52,10 @@ final class HostLease {
     }
 
     /// Takes the lease from its holder, if it has one.
-    static func take(adoptsHelpers: Bool) throws -> HostLease {
+    static func take(adoptsHelpers: Bool, needsESPPort: Bool) throws -> HostLease {
         if let lease = try takeIfFree() { return lease }
+        if needsESPPort { close(open(needsPortFile, O_CREAT | O_CLOEXEC, 0o600)) }
+        defer { unlink(needsPortFile) }
         let connection = try UnixSocket.connect(to: socket)
         var received: [Int32: [Descriptor]] = [:]
         var (key, number): (Int32, Int32) = (0, 0)
@@ -46,14 +66,7 @@ final class HostLease {
                 received[key, default: []].append(Descriptor(number))
                 continue
             }
-            for (key, held) in received
-            where adoptsHelpers && held.count == 3 && helpers.indices.contains(Int(key >> 16)) {
-                let arguments = helpers[Int(key >> 16)] + (key & 0xffff == 0 ? [] : ["\(key & 0xffff)"])
-                _ = try Spawn(
-                    program: "/proc/self/exe", arguments: arguments, input: held[0].number, output: held[1].number,
-                    error: held[2].number, ownSession: true
-                ).start()
-            }
+            for (key, held) in received where adoptsHelpers { try Helper(key: key, descriptors: held).start() }
             withExtendedLifetime((received, connection)) {}
             return try HostLease(Descriptor(number))
         }
@@ -64,7 +77,10 @@ final class HostLease {
     }
 
     /// Passes the lease to the waiting successor. The caller has stopped its node, and drops the lease afterwards.
-    func handOver() {
+    ///
+    /// - Returns: the descriptors that keep encrypted tunnels up if the successor fails.
+    func handOver() -> Helper? {
+        var tunnels: Helper?
         let connection = accept(listener.number, nil, nil)
         defer { close(connection) }
         for process in RunningProcess.all {
@@ -73,20 +89,23 @@ final class HostLease {
             let pidfd = cl_process(process.pid)
             defer { close(pidfd) }
             DroppedErrors.attempt("the next pod has to replace a helper process") {
+                var helper = Helper(
+                    key: Int32(index << 16) + Int32(command.last.flatMap { UInt16($0) } ?? 0), descriptors: [])
                 for number in STDIN_FILENO...STDERR_FILENO {
                     let copy = try SystemError.check(
                         cpod_copy_descriptor(pidfd, number), "copy a descriptor of \(command[0])")
-                    defer { close(copy) }
-                    let key = Int32(index << 16) + Int32(command.last.flatMap { UInt16($0) } ?? 0)
+                    helper.descriptors.append(Descriptor(copy))
                     try SystemError.check(
-                        Int32(cl_send_descriptor(connection, key, copy)), "send a descriptor of \(command[0])")
+                        Int32(cl_send_descriptor(connection, helper.key, copy)), "send a descriptor of \(command[0])")
                 }
                 // The successor can't end a process of this pod to free the ESP port. The guard stays, in case the successor fails.
                 guard command.starts(with: Self.keeper) else { return }
+                if access(Self.needsPortFile, F_OK) != 0 { tunnels = helper }
                 kill(process.pid, SIGKILL)
                 waitReadable(pidfd, timeoutMilliseconds: 2000)
             }
         }
         cl_send_descriptor(connection, Self.lockKey, lock.number)
+        return tunnels
     }
 }

@@ -7,6 +7,7 @@ import Founding
 import Glibc
 import KubernetesController
 import Linux
+import Log
 import Store
 import Synchronization
 import Topology
@@ -24,17 +25,23 @@ package final class PodStatus: Sendable {
     private let replacedClusters = ChartPod.directory.replacedClusters
     private let fileThread: SerialThread
     private let catchUp: @Sendable () async -> Bool
+    private let isAttached: @Sendable () -> Bool
+    /// An update must not go on if its new pod can't reach the leader. After a boot, the stored topology will do.
+    private let needsLeader = getenv(ChartPod.takeOverVariable) != nil
     private let lastContact = Mutex(ContinuousClock.now)
     private let hasStarted = Atomic(false)
     /// `nil` while the node starts.
     private let isAvailable = Mutex<Bool?>(nil)
 
-    /// - Parameter catchUp: waits a short time for the datapath and the host's rules to have the replica's topology.
+    /// - Parameters:
+    ///   - catchUp: waits a short time for the datapath and the host's rules to have the replica's topology.
+    ///   - isAttached: whether the host has its attachment to the pod network.
     package init(
         pod: ChartPod, replica: Replica, runtime: ControllerRuntime, cluster: String,
-        catchUp: @escaping @Sendable () async -> Bool
+        catchUp: @escaping @Sendable () async -> Bool, isAttached: @escaping @Sendable () -> Bool
     ) throws {
-        (self.pod, self.replica, self.runtime, self.cluster, self.catchUp) = (pod, replica, runtime, cluster, catchUp)
+        (self.pod, self.replica, self.runtime, self.cluster) = (pod, replica, runtime, cluster)
+        (self.catchUp, self.isAttached) = (catchUp, isAttached)
         fileThread = try SerialThread("sel-pod")
     }
 
@@ -55,17 +62,27 @@ package final class PodStatus: Sendable {
         try Task.checkCancellation()
         if hasContact { lastContact.withLock { $0 = .now } }
         let isCutOff = lastContact.withLock { $0 } + Self.leaderTimeout < .now
-        if !isCutOff, !hasStarted.load(ordering: .relaxed) {
-            pass.period = .milliseconds(250)
-            guard hasContact else { return }
-            guard replica.state.topology.kubernetesCluster(of: ChartPod.tenant) != nil, await catchUp() else { return }
-            try await fileThread.run { try CNIFiles.install() }
-            hasStarted.store(true, ordering: .relaxed)
-            // The pod stays ready without a leader: a rolling update would replace all unready pods at once.
-            ChartPod.setReady(true)
+        if !hasStarted.load(ordering: .relaxed) {
+            if !isCutOff { pass.period = .milliseconds(250) }
+            if hasContact || isCutOff && !needsLeader, await catchUp(), isAttached() {
+                try await fileThread.run { try CNIFiles.install() }
+                hasStarted.store(true, ordering: .relaxed)
+            } else if !isCutOff {
+                if hasContact, !isAttached() { ChartPod.setReady(false) }
+                return
+            }
         }
+        // The pod stays ready without a leader: a rolling update would replace all unready pods at once.
+        if hasStarted.load(ordering: .relaxed) { ChartPod.setReady(isAttached()) }
         guard isAvailable.withLock({ exchange(&$0, with: !isCutOff) }) != !isCutOff else { return }
         runtime.fire(Self.changed)
+    }
+
+    private func otherOfTwoVoters() async throws -> NodeRecord? {
+        let (status, nodes) = (try await replica.status(), replica.state.nodes)
+        let voters = Set(status.members.voters).union(nodes.values.filter { $0.role == .voter }.map(\.id))
+        guard voters.count == 2, voters.contains(replica.id) else { return nil }
+        return voters.first { $0 != replica.id }.flatMap { nodes[$0] }
     }
 
     private func updateNode(_ pass: inout Pass) async throws {
@@ -74,6 +91,15 @@ package final class PodStatus: Sendable {
         do {
             if try await pod.isDropped(replica.id, from: cluster, replacedClusters: replacedClusters) {
                 try await fileThread.run { try ChartPod.directory.setPodPhase(.leaving) }
+                kill(getpid(), SIGTERM)
+                return
+            }
+            if isReady == false, let other = try await otherOfTwoVoters(),
+                try await pod.claimRecovery(by: replica.id, of: cluster, without: other)
+            {
+                Log.kubernetes.warning(
+                    "Node \(other.name) was deleted, and was one of two voters: recovering without it")
+                try await fileThread.run { [cluster] in try ChartPod.directory.setPendingRecovery(from: cluster) }
                 kill(getpid(), SIGTERM)
                 return
             }

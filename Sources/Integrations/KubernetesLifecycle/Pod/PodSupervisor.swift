@@ -7,7 +7,7 @@ import Linux
 import Log
 
 /// Process 1 of the chart's pod. It outlives its node, so that the node's stand-in forwards until the next pod's node has
-/// started, and it resumes if that pod fails.
+/// started, and it resumes if that pod fails. It restarts a crashed node itself, because kubelet would wait up to five minutes.
 package struct PodSupervisor {
     private enum Event: Equatable {
         case exited(status: Int32)
@@ -16,6 +16,8 @@ package struct PodSupervisor {
 
     private static let heartbeatSeconds: Int32 = 60
     private static let stopSeconds: Int32 = 20
+    private static let crashesWithoutPause: Int32 = 5
+    private static let longestPauseSeconds: Int32 = 5
 
     private let apiServer: String
     /// A pipe with a byte for each signal.
@@ -48,7 +50,12 @@ package struct PodSupervisor {
         var lease = try HostLease.takeIfFree()
         // A running node has watched its membership, and a handover must be quick.
         var isEnrolled = lease == nil
-        if lease == nil { lease = try HostLease.take(adoptsHelpers: !cleansUp) }
+        if lease == nil {
+            lease = try HostLease.take(
+                adoptsHelpers: !cleansUp, needsESPPort: cleansUp || nodeArguments.contains("--datapath=userspace"))
+            setenv(ChartPod.takeOverVariable, "1", 1)
+        }
+        var tunnels: HostLease.Helper?
         while true {
             switch try lease.map({ try cleansUp ? cleanUp($0) : serve($0, nodeArguments, &isEnrolled) })
                 ?? next(seconds: 1)
@@ -56,13 +63,15 @@ package struct PodSupervisor {
             case .exited(let status): return status
             case .terminated: return 0
             case .successor:
-                lease.take()?.handOver()
+                tunnels = lease.take()?.handOver()
                 Log.kubernetes.info("handed this host over to another pod: standing by")
                 // After a reboot the older pod may start last. The rolling update must still proceed.
                 ChartPod.setReady(true)
             case .timeout, .heartbeat:
                 lease = try HostLease.takeIfFree()
-                if lease != nil { Log.kubernetes.warning("the replacement pod has exited: resuming") }
+                guard lease != nil else { continue }
+                Log.kubernetes.warning("the replacement pod has exited: resuming")
+                DroppedErrors.attempt("encrypted tunnels are set up anew") { try tunnels.take()?.start() }
             }
         }
     }
@@ -71,12 +80,27 @@ package struct PodSupervisor {
     ///
     /// - Returns: the command's exit status.
     package static func recover(arguments: [String]) throws -> Int32 {
-        let lease = try HostLease.take(adoptsHelpers: false)
+        let lease = try HostLease.take(adoptsHelpers: false, needsESPPort: true)
         defer { withExtendedLifetime(lease) {} }
+        return try runRecovery(arguments)
+    }
+
+    private static func runRecovery(_ arguments: [String]) throws -> Int32 {
         try ChartPod.directory.noteReplacement(of: ChartPod.directory.identity().cluster)
         var status: Int32 = 1
         cl_wait(try start(["cluster", "recover"] + arguments), 0, &status)
         return status
+    }
+
+    /// See ``ChartPod/claimRecovery(by:of:without:)``.
+    private static func recoverIfClaimed() throws {
+        let directory = ChartPod.directory
+        guard let claimed = directory.pendingRecovery else { return }
+        let cluster = try directory.identity().cluster
+        if cluster == claimed || directory.unfinished != nil {
+            guard try runRecovery(["--cluster", cluster, "--force", "--json"]) == 0 else { return }
+        }
+        try directory.setPendingRecovery(from: nil)
     }
 
     /// Two nodes would remove each other's interfaces and rules, and so would a cleanup.
@@ -92,20 +116,35 @@ package struct PodSupervisor {
 
     private func serve(_ lease: HostLease, _ nodeArguments: [String], _ isEnrolled: inout Bool) throws -> Event {
         let directory = ChartPod.directory
-        if directory.unfinished != nil {
-            // The container must keep running, or nobody could enter it.
-            Log.kubernetes.error("a recovery was interrupted: run selvage kubernetes recover in this pod again")
-            ChartPod.setReady(false)
-            return next(lease: lease)
-        }
+        var (hasServed, crashes) = (false, Int32(0))
         while true {
+            try Self.recoverIfClaimed()
+            if directory.unfinished != nil {
+                // The container must keep running, or nobody could enter it.
+                Log.kubernetes.error("a recovery was interrupted: run selvage kubernetes recover in this pod again")
+                ChartPod.setReady(false)
+                return next(lease: lease)
+            }
             let isMember = isEnrolled && directory.hasMember
             if !isMember { ChartPod.setReady(false) }
             let node = ["node", "--socket", ChartPod.socket, "--kubernetes-api-server", apiServer] + nodeArguments
+            let started = ContinuousClock.now
             let event = try supervise(
                 isMember ? node : ["kubernetes", "enroll", apiServer], lease, hasHeartbeat: isMember)
-            if event != .exited(status: 0) { return event }
-            isEnrolled = true
+            guard case .exited(let status) = event else { return event }
+            hasServed = hasServed || isMember && ChartPod.isReady
+            if status == 0 {
+                isEnrolled = true
+                continue
+            }
+            // The pod of a failed update must exit, so that the previous pod resumes.
+            guard isMember, hasServed else { return event }
+            crashes = started.duration(to: .now) > .seconds(60) ? 1 : crashes + 1
+            let pause = min(crashes - Self.crashesWithoutPause, Self.longestPauseSeconds)
+            Log.kubernetes.error("the node has exited with status \(status): restarting it")
+            guard pause > 0 else { continue }
+            ChartPod.setReady(false)
+            if case let event = next(lease: lease, seconds: pause), event != .timeout { return event }
         }
     }
 

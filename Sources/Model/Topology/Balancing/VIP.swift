@@ -21,6 +21,7 @@ package struct VIP: Sendable, Equatable {
     package var hosts: Set<String> = []
     package var externalPool: String?
     package var isAnnounced = false
+    package var standbyHosts: Set<String> = []
     package var healthPort: UInt16?
     /// Hosts translate a published VIP to this port of their ``Transit/vipEntryName(of:)`` address. The log assigns it.
     package var entryPort: UInt16 = 0
@@ -72,6 +73,11 @@ extension VIP: TenantObject, OwnableObject {
             "Hosts advertise the VIP on their LAN, or over BGP if the router has `hostBgp`"
         )
         .needs("publish").changed(by: .operatorsSet),
+        Field(
+            "standbyHosts", \.standbyHosts, .set(.name),
+            "Hosts that announce the VIP only if no other host can serve it"
+        )
+        .needs("announce").since(KubernetesCluster.dedicatedHostsFormat),
         Field(
             "healthPort", \.healthPort, .optional(.number(1...65_535)),
             "HTTP port at which each host reports whether it has members"

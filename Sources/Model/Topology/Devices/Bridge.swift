@@ -135,3 +135,7 @@ extension Bridge: TenantObject, OwnableObject {
         if let names { topology.check(names, of: self, &found) }
     }
 }
+
+extension Bridge {
+    package var networks: [Prefix] { subnets + dhcp.map(\.subnet).filter { !subnets.contains($0) } }
+}

@@ -230,6 +230,11 @@ extension Port: OwnableObject {
             get: \.hostRoutes, set: { $0.hostRoutes = $1 }
         )
         .changed(by: .operators).only(in: .api).since(13),
+        Field(
+            "scheduledOn", .optional(.name), "Ports of pods: the only host that may bind the port", get: \.scheduledOn,
+            set: { $0.scheduledOn = $1 }
+        )
+        .changed(by: .operators).only(in: .api).since(KubernetesCluster.dedicatedHostsFormat),
         originField,
         Field("tunnelKey", .number(0...0xff_ffff), "Tunnel key of the port. Read-only", get: \.tunnelKey)
             .only(in: .api).always(),

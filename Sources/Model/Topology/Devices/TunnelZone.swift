@@ -37,6 +37,8 @@ package struct TunnelZone: Sendable, Equatable {
     package var encapsulation: Encapsulation
     /// MTU of the underlay, in bytes of layer 3.
     package var underlayMTU = 1500
+    /// The UDP port of VXLAN. All zones use that of the zone `default`.
+    package var port = VXLAN.port
     /// The operator's wish, and how far the cluster has followed it.
     package var encrypts = false
     package var step = EncryptionStep.off
@@ -85,6 +87,10 @@ extension TunnelZone: OperatorObject {
             "unchanged; a new zone inherits from `default`"),
         Field("mtu", \.underlayMTU, .number(1280...65_535), "MTU of the underlay network")
             .written { $1 == .api || $0.name != "default" || $0.underlayMTU != 1500 },
+        Field(
+            "vxlanPort", \.port, .number(1024...65_535),
+            "UDP port of all unencrypted VXLAN tunnels. A change interrupts them until all hosts have it"
+        ).since(15).usually("unchanged; 4789 in a new cluster"),
         Field("encrypt", \.encrypts, .flag, "Encrypt the tunnels").since(7).usually(
             "unchanged; a new zone inherits from `default`"),
         Field("encryption", \.step, .choice, "Current stage of the encryption rollout; ignored in requests").since(7)
@@ -97,9 +103,21 @@ extension TunnelZone: OperatorObject {
         guard let known = topology.zones[name] ?? topology.zones["default"] else { return }
         encapsulation = known.encapsulation
         encrypts = known.encrypts
+        if known.name == name { port = known.port }
+    }
+
+    package func check(in topology: Topology, _ found: inout [Problem]) {
+        if name != "default", port != VXLAN.port {
+            found.add(key, "has a vxlanPort, but all zones share one", remedy: "set it outside of zones")
+        }
     }
 
     package mutating func restoreOwnedFields(from topology: Topology) {
         step = topology.zones[name]?.step ?? (encrypts ? .on : .off)
     }
+}
+
+extension Topology {
+    /// See ``TunnelZone/port``.
+    package var tunnelPort: UInt16 { zones["default"]?.port ?? VXLAN.port }
 }

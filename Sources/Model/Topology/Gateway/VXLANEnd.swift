@@ -118,7 +118,7 @@ extension Topology {
         }
         // External VTEPs and cluster tunnels can't share a UDP port: the receiver couldn't distinguish them.
         let own = hosts[host]?.tunnelAddresses.keys.contains { zones[$0]?.encapsulation == .vxlan } ?? false
-        if own, end.port == VXLAN.port {
+        if own, end.port == tunnelPort {
             problem(
                 "needs UDP port \(end.port) of host \(host), which the overlay tunnels use",
                 "use tunnel: gre, or set udp to another port here and on the remote VTEPs")

@@ -9,6 +9,22 @@ package enum InboundStep: Sendable, Equatable {
     case published(interface: String, ConnectionTuple, text: String)
 }
 
+/// A host's part in a connection that a router sends it.
+package struct OutboundStep: Sendable {
+    package var text: String
+    package var isDropped = false
+    /// The source with which the packet goes on, perhaps to a published port.
+    package var source: IPAddress?
+
+    package init(_ text: String, source: IPAddress? = nil) { (self.text, self.source) = (text, source) }
+
+    package static func dropped(_ reason: String) -> OutboundStep {
+        var step = OutboundStep(reason)
+        step.isDropped = true
+        return step
+    }
+}
+
 extension Topology {
     /// The routers that `outside`, `gw/outside` or `shop/gw/outside` may stand for; `nil` for other names.
     package func routers(outside name: String, of tenant: String?) -> [DevicePath]? {

@@ -65,6 +65,7 @@ extension Topology {
                     !served.contains("\(frontend.id) \(entry.family)")
                         && !frontend.servers.contains { $0.family == entry.family }
                 }
+                if frontend.isOfContainer { frontend.serve(at: router.translation.nodeAddresses) }
                 router.translation.published.append(frontend)
             }
             if vips.publishedCount(of: router.path) > 0 {
@@ -73,6 +74,16 @@ extension Topology {
             topology.routers[router.path] = router
         }
         return topology
+    }
+}
+
+extension Frontend {
+    /// Lets the router translate a hostPort for the pods of its own node, so that they keep their address.
+    fileprivate mutating func serve(at nodeAddresses: [IPAddress]) {
+        if nodeAddresses.isEmpty { return }
+        let families = entries.map(\.family)
+        entries += nodeAddresses.filter { families.contains($0.family) && (isAtAllAddresses || address == $0) }
+        isMasqueraded = false
     }
 }
 

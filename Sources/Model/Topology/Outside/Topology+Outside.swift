@@ -42,6 +42,10 @@ extension Topology {
                 }
             }
             router.translation.virtual += publishedAddresses(of: router)
+            if let pods = podNetwork(behind: router.path, on: host) {
+                router.translation.nodeAddresses = pods.nodeAddresses
+                router.routes += pods.probeRoutes
+            }
             topology.routers[router.path] = router
             for case let bridge? in ports.linked(of: router.path).map({ $0.peer.flatMap { bridges[$0.device] } }) {
                 topology.bridges[bridge.path] = withOutsideDefaults(bridge)

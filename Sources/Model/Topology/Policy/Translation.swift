@@ -18,6 +18,8 @@ package struct Translation: Sendable, Hashable {
     package var published: [Frontend] = []
     /// Not stored: the entry addresses that this host sends published ``VIP``s to.
     package var vipEntries: [IPAddress] = []
+    /// Not stored: see ``PodNetwork/nodeAddresses``. The router itself translates the NodePorts and hostPorts of these.
+    package var nodeAddresses: [IPAddress] = []
 
     package static let rulesPerRouter = 1024
     package static let floatingPerRouter = 4096

@@ -15,7 +15,8 @@ struct LeadershipController: NodeService {
                 guard replica.withState({ $0.topology.isDrained(name) }) else { return }
                 pass.period = .seconds(1)
                 let status = try await replica.status()
-                guard status.agreement.leader == replica.id, let successor = status.successor(in: replica.state) else {
+                guard status.agreement.leader == replica.id, let successor = status.successors(in: replica.state).first
+                else {
                     return
                 }
                 // A transfer that fails blocks changes until it times out.
@@ -27,9 +28,9 @@ struct LeadershipController: NodeService {
 }
 
 extension ReplicaStatus {
-    /// A healthy voter, other than the leader, whose host isn't drained.
-    func successor(in state: ClusterState) -> NodeID? {
-        members.voters.first { voter in
+    /// The healthy voters, other than the leader, whose hosts aren't drained.
+    func successors(in state: ClusterState) -> [NodeID] {
+        members.voters.filter { voter in
             voter != agreement.leader && !state.topology.isDrained(state.nodes[voter]?.name)
                 && !shortfalls.contains { $0.node == voter } && peers.contains { $0.id == voter && $0.isConnected }
         }

@@ -105,7 +105,8 @@ struct EncryptionService: NodeService {
             if isEncrypted, let failure = keys.statuses[tunnel.innerAddresses]?.failure {
                 return "it can't get a key for the tunnel to \(node.name): \(failure.reason)"
             }
-            let service = tunnel.service(encryptedPorts: [agent.encryptedPort, node.encryptedPort])
+            let service = tunnel.service(
+                encryptedPorts: [agent.encryptedPort, node.encryptedPort], vxlanPort: agent.topology.tunnelPort)
             return "its \(isEncrypted ? "encrypted" : "unencrypted") tunnel to \(node.name) doesn't come up: "
                 + "open \(service) between \(tunnel.local) and \(keys.destination(for: tunnel.remote)), on both "
                 + "hosts and along the path"

@@ -77,7 +77,10 @@ final class BoundaryService: NodeService {
 
     func register(in router: inout PeerRouter) {
         router.handle(PeerCalls.vitalInterfaces) { [agent] _, _ in agent.vitalInterfaces }
-        router.handle(PeerCalls.releaseInterface) { [self] interface, _ in try await release(interface) }
+        router.handle(PeerCalls.releaseInterface) { [self] interface, node in
+            try replica.refuseIfRestricted(node)
+            return try await release(interface)
+        }
     }
 
     func stop() { worker.finish() }

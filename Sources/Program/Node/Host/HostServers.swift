@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Glibc
 import HostSide
 import Linux
 import Netlink
@@ -16,6 +17,8 @@ struct HostServers {
     /// The ports of the last call; `nil` at the start, when an earlier run may have published all.
     private var published: [PublishedPort]?
 
+    private var ownSockets: Set<UInt32> { Set(RunningProcess(getpid()).sockets) }
+
     /// A server keeps its port, also one that starts later. But a person's program can't take a port that is published already.
     @available(*, noasync)
     mutating func find(at ports: [PublishedPort]) throws -> Set<Listener> {
@@ -25,7 +28,10 @@ struct HostServers {
         let new = found.filter { isServer[$0.inode] == nil }
         let reserved =
             new.isEmpty
-            ? [] : Set(RunningProcess.all.filter { Self.runtimes.contains($0.name ?? "") }.flatMap(\.sockets))
+            ? []
+            // The node's random ports only send tunnel packets. Its servers are reserved elsewhere.
+            : Set(RunningProcess.all.filter { Self.runtimes.contains($0.name ?? "") }.flatMap(\.sockets))
+                .union(ownSockets.intersection(new.filter(\.mayBeClient).map(\.inode)))
         var known: [UInt32: Bool] = [:]
         for listener in found {
             known[listener.inode] =

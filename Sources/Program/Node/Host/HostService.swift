@@ -42,6 +42,7 @@ final class HostService: NodeService {
     /// The revision of the topology that the last round had.
     private let handled = Atomic<UInt64>(0)
     private let succeeded = Atomic(false)
+    private static let cpus = sysconf(Int32(_SC_NPROCESSORS_ONLN))
     private static let awaited = Trigger("host network")
 
     init(
@@ -150,11 +151,16 @@ final class HostService: NodeService {
             + (latest.withLock { $0?.plan.exposure.published } ?? [])
     }
 
-    func follow(_ key: FlowKey, from router: DevicePath) -> (text: String, isDropped: Bool) {
-        guard let (plan, outcome) = latest.withLock({ $0 }) else { return ("host egress isn't set up yet", true) }
-        let step = plan.follow(key, from: router, by: (try? RouteNetlink())?.route(to: key.ipDestination)?.links ?? [])
-        guard !step.isDropped, outcome.failure != nil || conflicts.withLock({ !$0.isEmpty }) else { return step }
-        return (step.text + "; BUT THE HOST MAY DROP IT: see selvage status", false)
+    func follow(_ key: FlowKey, from router: DevicePath) -> OutboundStep {
+        guard let (plan, outcome) = latest.withLock({ $0 }) else { return .dropped("host egress isn't set up yet") }
+        let routes = try? RouteNetlink()
+        var step = plan.follow(
+            key, from: router, by: routes?.route(to: key.ipDestination)?.links ?? [],
+            source: try? routes?.source(toward: key.ipDestination))
+        if !step.isDropped, outcome.failure != nil || conflicts.withLock({ !$0.isEmpty }) {
+            step.text += "; BUT THE HOST MAY DROP IT: see selvage status"
+        }
+        return step
     }
 
     func follow(inbound request: ConnectionTuple) -> InboundStep {
@@ -252,6 +258,7 @@ final class HostService: NodeService {
                 try progress.servers.find(at: desired.contestedPorts)
             } ?? []
         environment.nodePorts = ownPorts
+        environment.cpus = Self.cpus
         environment.needsDNAT = conflicts.withLock { $0.contains(where: \.isOfUntranslatedVIP) }
         environment.listeners.formUnion(environment.nodePorts)
         for path in desired.workloads {

@@ -5,7 +5,12 @@ import Consensus
 import Controllers
 import Endpoints
 import Founding
+import HostSide
+import HostStack
 import KubernetesLifecycle
+import Linux
+import Machines
+import Netlink
 import Store
 import TLS
 import Topology
@@ -20,10 +25,19 @@ struct ChartPodService: NodeService {
         let status = try PodStatus(pod: pod, replica: node.replica, runtime: runtime, cluster: node.identity.cluster) {
             guard await node.applier.wait(for: node.replica.state.topology.revision, seconds: 2) else { return false }
             return await node.host.catchUp(seconds: 2) && node.host.hasSucceeded
+        } isAttached: {
+            guard let bridge = node.replica.state.topology.kubernetesCluster(of: ChartPod.tenant)?.bridge,
+                let (plan, outcome) = node.host.lastRound
+            else { return false }
+            return plan.isAttached(to: bridge) && outcome.failures[HostLeg(bridge).boundInterface] == nil
+        }
+        let events = NodeEvents(pod: pod, alarms: node.replica.alarms) {
+            (try? await node.hostThread.run { try OtherNetwork.leftovers() }) ?? []
         }
         controllers =
             status.controllers + [
-                LifecycleController(pod: pod, node: node, runtime: runtime).controller(on: [.clusterChanged])
+                events.controller,
+                LifecycleController(pod: pod, node: node, runtime: runtime).controller(on: [.clusterChanged]),
             ]
     }
 }
@@ -54,6 +68,18 @@ extension NodeResponder: ClusterAdministration {
             made.id, hexadecimal(made.token.flatMap { Founding.Token($0) }?.secret ?? [])
         )
         return admitted
+    }
+
+    func underlayMTU() async throws -> Int? {
+        guard let own = identity.tunnelAddress.flatMap({ IPAddress($0) }) else { return nil }
+        return try await hostThread.run {
+            let routes = try RouteNetlink()
+            let name = try routes.addresses().first { $0.own == own }?.link
+            // An address on a loopback or dummy interface leaves by the default route.
+            let links = try routes.links().filter { $0.name != "lo" && $0.kind != "dummy" }
+            let exits = try routes.defaultRoutes().filter { $0.family == own.family }.flatMap(\.links)
+            return (links.first { $0.name == name } ?? links.first { exits.contains($0.index) }).map { Int($0.mtu) }
+        }
     }
 
     func isAuthorityKept(without name: String) async -> Bool {

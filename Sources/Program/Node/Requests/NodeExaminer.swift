@@ -10,6 +10,7 @@ import Gossip
 import Linux
 import Store
 import Synchronization
+import Topology
 import Wire
 
 /// Measures this host and its paths to all other nodes, for `selvage doctor`.
@@ -115,7 +116,8 @@ final class NodeExaminer: NodeService {
         // A node that runs has its other ports.
         let lacksTunnel = await Blocking.run(seconds: 1) { [self] in agent.tunnelProblem != nil } ?? false
         survey.ports = HostSurvey.ports(
-            peer: nil, api: nil, hasVXLAN: lacksTunnel && HostSurvey.hasVXLAN(agent.host, in: state.topology))
+            peer: nil, api: nil, hasVXLAN: lacksTunnel && HostSurvey.hasVXLAN(agent.host, in: state.topology),
+            vxlanPort: state.topology.tunnelPort)
         return survey
     }
 }

@@ -27,7 +27,7 @@ extension NodeReports {
         for port in ports where port.isMonitor && hasOtherHost {
             roles.append(.init(kind: "health checks", name: "\(port.path.device)", canMove: true))
         }
-        if let status, status.agreement.leader == replica.id, status.successor(in: replica.state) != nil {
+        if let status, status.agreement.leader == replica.id, !status.successors(in: replica.state).isEmpty {
             roles.append(.init(kind: "leadership", name: replica.state.cluster?.name ?? "", canMove: true))
         }
         let running = Set(((try? LinkCache.links()) ?? []).filter { $0.flags & UInt32(IFF_RUNNING) != 0 }.map(\.name))

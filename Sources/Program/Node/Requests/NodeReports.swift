@@ -42,7 +42,7 @@ struct NodeReports: ReportSource {
         return all
     }
 
-    func followOutside(_ key: FlowKey, from router: DevicePath) -> (text: String, isDropped: Bool) {
+    func followOutside(_ key: FlowKey, from router: DevicePath) -> OutboundStep {
         host.follow(key, from: router)
     }
 }

@@ -44,6 +44,7 @@ struct NodeResponder: NodeInterface {
 
     func logLevel(of host: String, settingTo level: LogLevel?) async throws -> LogLevel {
         guard host == name else {
+            if level != nil { try replica.refuseIfRestricted(replica.id) }
             do { return try await rpc.call(find(host).id, PeerCalls.logLevel, level) } catch StoreRefusal.remote {
                 throw APIError(
                     502, "version", "Not supported", "\(host) has no log levels: upgrade it to 0.5.0 or later")

@@ -13,6 +13,7 @@ package struct PathAlarms {
     package var stream: StateStream.Status?
     /// The ports for encrypted tunnels, of both hosts.
     package var encryptedPorts: Set<UInt16> = []
+    package var vxlanPort = VXLAN.port
 
     /// Set if the node connects from another address than its recorded one, and doesn't reply at that.
     package var moved: (from: IPAddress, to: IPAddress)?
@@ -50,7 +51,7 @@ package struct PathAlarms {
     }
 
     private func alarm(for tunnel: TunnelReport) -> Alarm {
-        let service = tunnel.service(encryptedPorts: encryptedPorts)
+        let service = tunnel.service(encryptedPorts: encryptedPorts, vxlanPort: vxlanPort)
         let down = "the tunnel to \(host) (\(tunnel.remote)) is down"
         if tunnels.contains(where: { $0.state == .up }) {
             return Alarm(
@@ -127,8 +128,8 @@ package struct PathAlarms {
 
 extension TunnelReport {
     /// The packets that firewalls must let pass, in words.
-    func service(encryptedPorts: Set<UInt16>) -> String {
+    func service(encryptedPorts: Set<UInt16>, vxlanPort: UInt16) -> String {
         if isEncrypted { return "UDP " + encryptedPorts.sorted().map(\.description).joined(separator: " and ") }
-        return encapsulation == "gre" ? "IP protocol 47 (GRE)" : "UDP \(VXLAN.port)"
+        return encapsulation == "gre" ? "IP protocol 47 (GRE)" : "UDP \(vxlanPort)"
     }
 }

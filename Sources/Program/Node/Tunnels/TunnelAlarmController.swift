@@ -46,6 +46,7 @@ struct TunnelAlarmController: NodeService {
             for (index, tunnel) in alarms.tunnels.enumerated() where tunnel.isEncrypted {
                 alarms.tunnels[index].remote = keys.destination(for: tunnel.remote)
             }
+            alarms.vxlanPort = agent.topology.tunnelPort
             alarms.encryptedPorts = Set([agent.encryptedPort, node?.encryptedPort].compactMap(\.self))
             if let node, let new = callers[node.id],
                 let old = splitAddress(node.peerAddress).flatMap({ IPAddress($0.host) }), old != new
