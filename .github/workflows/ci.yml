@@ -127,10 +127,12 @@ jobs:
     runs-on: ubuntu-24.04
     permissions:
       contents: write
+      packages: write
     env:
       GH_TOKEN: ${{ github.token }}
       GH_REPO: ${{ github.repository }}
     steps:
+      - uses: actions/checkout@v4
       - uses: actions/download-artifact@v4
         with:
           pattern: packages-*
@@ -145,3 +147,11 @@ jobs:
         run: |
           gh release view "$GITHUB_REF_NAME" || gh release create "$GITHUB_REF_NAME" --verify-tag --notes "See CHANGELOG.md."
           gh release upload "$GITHUB_REF_NAME" files/* --clobber
+      - name: Push the image and the chart to the owner's registry
+        env:
+          REGISTRY: ${{ vars.REGISTRY }}
+        run: |
+          : "${REGISTRY:?set the repository variable REGISTRY to the host name of the container registry}"
+          podman login "$REGISTRY" --username "$GITHUB_ACTOR" --password-stdin <<<"$GH_TOKEN"
+          helm registry login "$REGISTRY" --username "$GITHUB_ACTOR" --password-stdin <<<"$GH_TOKEN"
+          Packaging/push-release "$REGISTRY/${GITHUB_REPOSITORY_OWNER,,}" "${GITHUB_REF_NAME#v}" files/selvage-*-image-*.tar

@@ -8,6 +8,14 @@ podNetworks: [10.244.0.0/16]
 serviceNetworks: []
 # Destinations to allow for pods that host egress blocks by default, such as networks behind a second NIC.
 reach: []
+# External networks that reach pods and ClusterIPs through the nodes. Pods connect to them without SNAT.
+routedNetworks: []
+# Whether Services may use externalIPs. Anyone who can create such a Service can intercept traffic to any address.
+externalIPs: true
+# Limits what root on a worker can change to that worker and its pods.
+restrictWorkers: false
+# Keeps the chart's service account from changing other Nodes, or any Node's labels.
+admissionPolicy: true
 
 loadBalancer:
   # Ranges (192.0.2.100-192.0.2.110) or networks.
@@ -18,13 +26,16 @@ loadBalancer:
     # For example: {address: 192.0.2.254, as: 65000}.
     peers: []
 
-# Tunnel encryption and the underlay MTU. null keeps the cluster's current setting (initially false and 1500).
+# null keeps the cluster's current setting. A new cluster uses unencrypted VXLAN at port 4789, and detects the underlay MTU.
 encrypt: null
 mtu: null
+# vxlan or gre.
+tunnel: null
+tunnelPort: null
 # How long a rollback to the previous version stays possible, or "never" to finish upgrades by hand.
 finishUpgradeAfter: 24h
 
-# Default: localhost/selvage:VERSION, the name of the image that `make image` builds.
+# Default: the image of this chart's release, or localhost/selvage:VERSION, which `make image` builds.
 image: ""
 imagePullPolicy: IfNotPresent
 imagePullSecrets: []
@@ -33,10 +44,25 @@ datapath: auto
 logLevel: info
 resources:
   requests: { cpu: 100m, memory: 64Mi }
+nodeSelector: {}
+affinity: {}
+tolerations:
+  - operator: Exists
+podAnnotations: {}
+podLabels: {}
+priorityClassName: system-node-critical
 cni:
   binDir: /opt/cni/bin
   confDir: /etc/cni/net.d
 dataDir: /var/lib/selvage
+
+metrics:
+  # A port at which each node serves /metrics over plain HTTP, without authentication. The PodMonitor needs it.
+  port: null
+  # Objects for the Prometheus operator, and their labels.
+  podMonitor: false
+  prometheusRule: false
+  labels: {}
 
 # Removes Selvage and its data from all hosts. Pods lose their network.
 cleanup: false

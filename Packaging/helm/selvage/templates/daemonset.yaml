@@ -1,3 +1,5 @@
+{{- /* After an upgrade with --reuse-values, values that the previous chart lacked have no default. */ -}}
+{{- $repository := get (.Chart.Annotations | default dict) "selvage/image" | default "localhost/selvage" -}}
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:
@@ -16,23 +18,28 @@ spec:
       maxUnavailable: 0
   template:
     metadata:
-      labels: { app.kubernetes.io/name: selvage }
+      labels: {{ merge (dict "app.kubernetes.io/name" "selvage") (.Values.podLabels | default dict) | toJson }}
+      {{- with .Values.podAnnotations }}
+      annotations: {{ toJson . }}
+      {{- end }}
     spec:
       serviceAccountName: selvage
-      priorityClassName: system-node-critical
+      priorityClassName: {{ .Values.priorityClassName | default "system-node-critical" | quote }}
       hostNetwork: true
       dnsPolicy: Default
       enableServiceLinks: false
-      nodeSelector: { kubernetes.io/os: linux }
-      tolerations:
-        - operator: Exists
+      nodeSelector: {{ merge (dict "kubernetes.io/os" "linux") (.Values.nodeSelector | default dict) | toJson }}
+      tolerations: {{ .Values.tolerations | default (list (dict "operator" "Exists")) | toJson }}
+      {{- with .Values.affinity }}
+      affinity: {{ toJson . }}
+      {{- end }}
       {{- with .Values.imagePullSecrets }}
       imagePullSecrets: {{ toJson . }}
       {{- end }}
       containers:
         # No ports are declared, because they would keep the second pod of an update off the node.
         - name: selvage
-          image: {{ .Values.image | default (printf "localhost/selvage:%s" .Chart.AppVersion) | quote }}
+          image: {{ .Values.image | default (printf "%s:%s" $repository .Chart.AppVersion) | quote }}
           imagePullPolicy: {{ .Values.imagePullPolicy }}
           command:
             - selvage
@@ -45,13 +52,16 @@ spec:
             - --
             - --datapath={{ .Values.datapath }}
             - --log-level={{ .Values.logLevel }}
+            {{- with (.Values.metrics).port }}
+            - --metrics-port={{ int . }}
+            {{- end }}
           env:
             - { name: NODE_NAME, valueFrom: { fieldRef: { fieldPath: spec.nodeName } } }
             - { name: POD_NAMESPACE, valueFrom: { fieldRef: { fieldPath: metadata.namespace } } }
           securityContext: { privileged: true, readOnlyRootFilesystem: true }
           resources: {{ toJson .Values.resources }}
           terminationMessagePolicy: FallbackToLogsOnError
-          # There is no liveness probe: the container's init process exits if the node is stuck.
+          # There is no liveness probe: the container's init process restarts a node that crashes or is stuck.
           readinessProbe:
             exec: { command: [test, -e, /run/ready] }
             periodSeconds: 5
