@@ -40,6 +40,8 @@ def test_on_loopback(script):
     case("Cluster/upgrade.py", name="restart"),
     case("Kubernetes/mocked.py", "watches", name="kubernetes-watches", marks=[mark.needs("openssl", "nft")]),
     case("Kubernetes/mocked.py", "forwarding", name="kubernetes-forwarding", POLICY_SETS=3, marks=[mark.long, mark.heavy, mark.needs("openssl", "nft")]),
+    case("Kubernetes/mocked.py", "forwarding", name="kubernetes-forwarding-dedicated", POLICY_SETS=3, DEDICATED_HOSTS=1,
+         marks=[mark.long, mark.heavy, mark.needs("openssl", "nft")]),
     case("Cluster/outside.py", "crowd", name="outside-crowd", marks=[mark.long, mark.heavy]),
 )
 def test_in_namespaces(script):

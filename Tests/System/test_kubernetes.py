@@ -1,12 +1,18 @@
-"""Selvage as the network of a real Kubernetes cluster. `Kubernetes/run.py --help` tells how to work on single scenes."""
+"""Selvage as the network of a real Kubernetes cluster. The tests are in Kubernetes/, and `run.py --help` tells how to work on one."""
 
-from harness.scripts import case, scripts
+import json
+
+from harness.scripts import Script, case, released_binary, scripts
+from harness.settings import RELEASES
 from pytest import mark
 
 pytestmark = [mark.kubernetes, mark.alone, mark.needs("root", "containerd", "runc", "busybox", "nft", "iptables", "bird")]
 RUN = "Kubernetes/run.py"
-SHORT = ["connectivity", "egress", "dns", "api_service", "cluster_ip", "hairpin", "node_port", "no_endpoints", "first_packet", "random_policies"]
-GROUPS = ["pods", "services", "balancers", "policies", "controller"]
+SHORT = [
+    *(f"test_pods.py::test_{name}" for name in ("connectivity", "egress", "dns", "api_service")),
+    *(f"test_services.py::test_{name}" for name in ("cluster_ip", "hairpin", "node_port", "no_endpoints")),
+    "test_policies.py::test_first_packet", "test_random_policies.py", "test_chart.py::test_a_worker_changes_only_its_own_node"]
+CONTRACTS = [f"test_{name}.py" for name in ("pods", "services", "balancers", "policies", "controller")]
 
 
 @mark.timeout(1200, func_only=True)
@@ -17,18 +23,37 @@ def test_short(script):
 
 @mark.long
 @scripts(
-    case(RUN, "peer", name="peer"),
-    case(RUN, "helm", *GROUPS, "--control-planes=3", name="helm"),
-    case(RUN, "helm", "random_policies", name="random_policies"),
-    case(RUN, "helm", "lifecycle", "--control-planes=3", name="lifecycle"),
-    case(RUN, "tenant", *GROUPS, "tenant", name="tenant"),
+    case(RUN, "peer", *CONTRACTS, name="peer"),
+    case(RUN, "helm", *CONTRACTS, "--control-planes=3", name="helm"),
+    case(RUN, "helm", "test_random_policies.py", name="random_policies"),
+    case(RUN, "helm", "test_lifecycle.py", "--control-planes=3", name="lifecycle"),
+    case(RUN, "helm", "test_chart.py", "test_availability.py", name="availability"),
+    case(RUN, "peer", "test_migration.py", name="migration"),
+    case(RUN, "tenant", *CONTRACTS, "test_tenant.py", name="tenant"),
 )
 def test_contracts(script):
     script.run()
 
 
 @mark.long
+def test_upgrade_from_the_latest_release():
+    Script(RUN, "release", "test_from_release.py").run("--released", released_binary(RELEASES[0]))
+
+
+@mark.long
+def test_parity_with_kube_proxy(work):
+    def matrix(mode):
+        Script(RUN, mode, "test_matrix.py").run(MATRIX_FILE=work / mode)
+        return json.loads((work / mode).read_text())
+
+    reference, selvage = matrix("peer"), matrix("helm")
+    differences = {name: (expected, selvage[name]) for name, expected in reference.items() if expected != selvage[name]}
+    # Selvage may keep an address that kube-proxy hides.
+    assert {name: pair for name, pair in differences.items() if pair != ("another address", "client's address")} == {}
+
+
+@mark.long
 @mark.timing
-@scripts(case(RUN, "helm", "rolling_update", name="helm"))
-def test_rolling_update(script):
+@scripts(case(RUN, "helm", "test_lifecycle.py::test_rolling_update", "test_availability.py::test_crashes_restart_the_node_inside_its_pod", name="helm"))
+def test_rolling_update_and_crashes(script):
     script.run()

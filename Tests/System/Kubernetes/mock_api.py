@@ -27,10 +27,10 @@ class MockAPI(http.server.ThreadingHTTPServer):
         self.objects, self.history = collections.defaultdict(dict), collections.defaultdict(list)
         # By resource: the oldest version that can be watched, the current fault, and the number of requests that met a fault.
         self.oldest, self.faults, self.failures = collections.Counter(), {}, collections.Counter()
-        self.changed, self.events, self.token = threading.Condition(), [], "first"
+        self.changed, self.events, self.token, self.lists = threading.Condition(), [], "first", 0
         self.kubeconfig, self.token_file, key, certificate = (Path(directory, name) for name in ("k8s.conf", "token", "api.key", "api.crt"))
         run("openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj", "/CN=mock",
-            "-addext", f"subjectAltName=IP:{address}", "-keyout", key, "-out", certificate)
+            "-addext", f"subjectAltName=IP:{address},DNS:kubernetes.default.svc", "-keyout", key, "-out", certificate)
         self.token_file.write_text(self.token)
         self.kubeconfig.write_text(json.dumps({
             "clusters": [{"name": "mock", "cluster": {"server": f"https://{address}:{PORT}", "certificate-authority": certificate.name}}],
@@ -39,7 +39,8 @@ class MockAPI(http.server.ThreadingHTTPServer):
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         context.load_cert_chain(certificate, key)
         self.socket.close()
-        self.socket = context.wrap_socket(place.listen(address, PORT, "TCP"), server_side=True, do_handshake_on_connect=False)
+        # Each address of the place stands for one API server.
+        self.socket = context.wrap_socket(place.listen("0.0.0.0", PORT, "TCP"), server_side=True, do_handshake_on_connect=False)
         threading.Thread(target=self.serve_forever, daemon=True).start()
 
     @contextlib.contextmanager
@@ -76,6 +77,17 @@ class MockAPI(http.server.ThreadingHTTPServer):
     def set_labels(self, resource, name, labels, namespace="default"):
         item = self.get(resource, name, namespace)
         self.create(resource, item | {"metadata": item["metadata"] | {"labels": labels}}, namespace)
+
+    def await_probe(self):
+        """Waits until the controller has seen the present revision."""
+        with self.changed:
+            lists = self.lists
+            assert self.changed.wait_for(lambda: self.lists > lists + 1, 30)
+
+    def restore(self, backup):
+        """Returns to a deep copy of `objects` and `history`. Like a real server, it leaves later watches silent."""
+        with self.changing():
+            self.objects, self.history = backup
 
     def compact(self, resource):
         """Ends the watches with 410 Gone."""
@@ -121,7 +133,8 @@ class Handler(http.server.BaseHTTPRequestHandler):
     def list(self, resource, token):
         """The first page has one object, and the second the rest."""
         api = self.server
-        with api.changed:
+        with api.changing():
+            api.lists += 1
             items, version = list(api.objects[resource].values()), str(len(api.history[resource]))
         if not token:
             return self.reply(200, {"metadata": {"resourceVersion": version, "continue": version}, "items": items[:1]})

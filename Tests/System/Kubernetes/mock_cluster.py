@@ -10,7 +10,7 @@ from lan import FAR, ROUTER, host_address
 from mock_api import MockAPI
 from probes import FAMILIES, Place, Servers, by_family
 from testbed import POD_NETWORKS, SERVICE_NETWORKS, run
-from workloads import INTERNET, PORTS, Service, both_protocols
+from workloads import INTERNET, PORTS, Service, at, both_protocols
 
 
 def netns(place):
@@ -18,36 +18,39 @@ def netns(place):
 
 
 class MockCluster(contextlib.ExitStack):
-    def __init__(self, lan, count):
+    def __init__(self, lan, count, **settings):
+        """The settings are further keys of the manifest's `kubernetes`."""
         super().__init__()
         resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
         lan.build(count, far_serves=False)
-        self.lan, self.running, self.numbers = lan, {}, itertools.count(1)
+        self.lan, self.running, self.numbers, self.settings = lan, {}, itertools.count(1), settings
         self.servers, self.api = Servers(self), MockAPI(Place("router", netns(lan.router), ROUTER), lan.directory)
-        # The far server plays the outside host of the scenes, which serve there themselves.
+        # The far server plays the outside host of the tests, which serve there themselves.
         INTERNET.netns, INTERNET.addresses = netns(lan.far), FAR
         self.nodes = [Place(f"n{n}", netns(host), {family: host_address(n, family) for family in FAMILIES}, f"n{n}")
                       for n, host in enumerate(lan.hosts, 1)]
+        self.callback(self.api.shutdown)
         for node in self.nodes:
             self.create("nodes", node.name, status={"addresses": [{"type": "InternalIP", "address": one} for one in node.addresses.values()]})
         self.apply()
 
     def apply(self, retired=False, **limits):
+        reach = [] if self.settings.get("dedicatedHosts") else ["192.0.2.0/29", "2001:db8:2::/125"]
         self.lan.apply({"tenants": {"k8s": {
             "kubernetes": {
-                "kubeconfig": str(self.api.kubeconfig), "bridge": "pods", "serviceNetworks": SERVICE_NETWORKS, "hostPorts": ["30000-32767"],
+                "kubeconfig": str(self.api.kubeconfig), "bridge": "pods", "serviceNetworks": SERVICE_NETWORKS, "hostPorts": ["30000-32767", 53, 8080],
                 "externalAddresses": ["203.0.113.0/28", "2001:db8:113::/124"], "retired": retired,
-                "loadBalancerAddresses": ["192.0.2.100-192.0.2.110", "2001:db8:2::100-2001:db8:2::110"]},
+                "loadBalancerAddresses": ["192.0.2.100-192.0.2.110", "2001:db8:2::100-2001:db8:2::110"]} | self.settings,
             "bridges": {"pods": {"subnet": POD_NETWORKS}}, "limits": limits,
-            "routers": {"gw": {"links": [{"bridge": "pods"}], "outside": "hosts", "reach": ["192.0.2.0/29", "2001:db8:2::/125"]}}}}})
+            "routers": {"gw": {"links": [{"bridge": "pods"}], "outside": "hosts", "reach": reach}}}}})
 
     def objects(self, kind):
         status, reply = self.lan.get("n1", f"/v1/{kind}?tenant=k8s")
         assert status == 200, f"listing {kind}: {reply}"
         return {item["name"].split("/")[-1]: item for item in reply["items"]}
 
-    def create(self, kind, name, namespace="default", labels=None, **body):
-        return self.api.create(kind, {"metadata": {"name": name, "labels": labels or {}}, **body}, namespace)
+    def create(self, kind, name, namespace="default", labels=None, annotations=None, **body):
+        return self.api.create(kind, {"metadata": {"name": name, "labels": labels or {}, "annotations": annotations or {}}, **body}, namespace)
 
     def node(self, name):
         return next(node for node in self.nodes if node.name == name)
@@ -55,32 +58,46 @@ class MockCluster(contextlib.ExitStack):
     def pods(self, names):
         return [self.running[name] for name in names]
 
-    def pod(self, name, namespace="default", node="n1", port=80):
-        """Schedules a pod with the label `name`, connects it as a runtime does, and serves at its PORTS."""
+    def schedule(self, name, namespace="default", node="n1", port=80, annotations=None):
+        """Creates a Pod with the label `name`."""
         if not self.api.get("namespaces", namespace):
             self.create("namespaces", namespace, labels={"kubernetes.io/metadata.name": namespace})
-        ports = both_protocols(containerPort=port)
-        item = self.create("pods", name, namespace, {"name": name}, spec={"nodeName": node, "containers": [{"ports": ports}]})
-        sandbox = self.lan.places[name] = hosts.Place()
-        sandbox.run("sysctl", "-q", "net.ipv4.icmp_ratemask=0", "net.ipv6.icmp.ratelimit=0")
-        configuration = {"cniVersion": "1.0.0", "name": "pods", "type": "selvage", "bridge": "k8s/pods", "kubernetes": True,
-                         "socket": self.lan.socket(node)}
-        command = self.lan.places[node].command(
-            "env", "CNI_COMMAND=ADD", f"CNI_CONTAINERID={name}", "CNI_IFNAME=eth0", f"CNI_NETNS={netns(sandbox)}",
-            f"CNI_ARGS=K8S_POD_NAMESPACE={namespace};K8S_POD_NAME={name};K8S_POD_UID={item['metadata']['uid']}", self.lan.binary)
-        result = json.loads(wait_for(lambda: run(*command, stdin=json.dumps(configuration)), 30, f"the start of pod {name}"))
+        spec = {"nodeName": node, "containers": [{"ports": both_protocols(containerPort=port)}]}
+        return self.create("pods", name, namespace, {"name": name}, annotations, spec=spec)
+
+    def plugin(self, verb, node, *variables, **configuration):
+        configuration = {"cniVersion": "1.1.0", "name": "pods", "type": "selvage", "bridge": "k8s/pods", "kubernetes": True,
+                         "socket": self.lan.socket(node)} | configuration
+        command = self.lan.places[node].command("env", f"CNI_COMMAND={verb}", *variables, self.lan.binary)
+        return run(*command, stdin=json.dumps(configuration))
+
+    def connect(self, item, node, sends_uid=True, **runtime):
+        """Calls the plugin once, as the runtime of a node does."""
+        name, namespace, uid = (item["metadata"][key] for key in ("name", "namespace", "uid"))
+        if name not in self.lan.places:
+            self.lan.places[name] = hosts.Place()
+            self.lan.places[name].run("sysctl", "-q", "net.ipv4.icmp_ratemask=0", "net.ipv6.icmp.ratelimit=0")
+        arguments = f"K8S_POD_NAMESPACE={namespace};K8S_POD_NAME={name}" + (f";K8S_POD_UID={uid}" if sends_uid else "")
+        return json.loads(self.plugin("ADD", node, f"CNI_CONTAINERID={name}", "CNI_IFNAME=eth0", f"CNI_ARGS={arguments}",
+                                      f"CNI_NETNS={netns(self.lan.places[name])}", runtimeConfig=runtime))
+
+    def pod(self, name, namespace="default", node="n1", port=80, annotations=None, **options):
+        """Schedules a pod, connects it, and serves at its PORTS."""
+        item = self.schedule(name, namespace, node, port, annotations)
+        result = wait_for(lambda: self.connect(item, node, **options), 30, f"the start of pod {name}")
+        sandbox, ports = self.lan.places[name], both_protocols(containerPort=port)
         pod = self.running[name] = Place(name, netns(sandbox), by_family(entry["address"].split("/")[0] for entry in result["ips"]), node)
         pod.namespace, pod.ports, pod.mac = namespace, ports, result["interfaces"][-1]["mac"]
         self.servers.add(pod, *PORTS)
         return pod
 
-    def service(self, places, namespace="default", selector=None, ports=None, **spec):
+    def service(self, places, namespace="default", selector=None, ports=None, annotations=None, **spec):
         """A dual-stack Service, by default from TCP and UDP port 8000 to port 80. A selector names one pod."""
         number, ports = next(self.numbers), ports or both_protocols(port=8000, targetPort=80)
         if "type" in spec:
             ports = [entry | {"nodePort": 30000 + number * 10 + entry["port"] % 10} for entry in ports]
         spec |= {"clusterIPs": [f"10.96.0.{number}", f"fd00:96::{number}"], "ports": ports}
-        service = Service(self.create("services", f"service-{number}", namespace, spec=spec))
+        service = Service(self.create("services", f"service-{number}", namespace, annotations=annotations, spec=spec))
         self.endpoints(service, self.pods([selector["name"]]) if selector else places, namespace)
         return service
 
@@ -100,6 +117,15 @@ class MockCluster(contextlib.ExitStack):
             for namespace, name in list(self.api.objects[kind]):
                 self.api.delete(kind, name, namespace)
 
+    def events(self, name, kind):
+        return [event["message"] for event in self.api.events if (event["involvedObject"]["name"], event["type"]) == (name, kind)]
+
     def warning(self, name):
-        return wait_for(lambda: next(event["message"] for event in self.api.events if event["involvedObject"]["name"] == name),
-                        30, f"an Event about {name}")
+        return wait_for(lambda: self.events(name, "Warning"), 30, f"an Event about {name}")[0]
+
+    def balancer(self, service):
+        """Waits for a Service's addresses in both families."""
+        def assigned():
+            return self.api.get("services", service.name).get("status", {}).get("loadBalancer", {}).get("ingress", [])
+        wait_for(lambda: len(assigned()) == len(FAMILIES), 30, f"the addresses of {service.name}")
+        return at(*(entry["ip"] for entry in assigned()))

@@ -22,7 +22,7 @@ from probes import (
     expect,
     probes,
 )
-from scenes_random import random_policies
+from random_policies import random_policies
 from shop import upcalls
 from workloads import INTERNET, SHARED_PODS, at, both_protocols
 
@@ -252,7 +252,7 @@ STEPS = cluster_ips, host_endpoints, published, local_policies, fragments, icmp_
 
 def forwarding(lan):
     steps, failed = {step.__name__: step for step in STEPS}, []
-    with MockCluster(lan, 3) as k:
+    with MockCluster(lan, 3, dedicatedHosts=bool(os.environ.get("DEDICATED_HOSTS"))) as k:
         for name, placement in SHARED_PODS.items():
             k.pod(name, *placement)
         check(f"all nodes run the {lan.datapath} datapath",

@@ -1,7 +1,7 @@
 #!/usr/bin/python3 -B
 """Real nodes and the real CNI plugin with a mock API server.   mocked.py BINARY [watches | forwarding]
 
-In the environment: DATAPATH; STEPS, the functions of mock_forwarding.py to run (all); SELVAGE_SEED and POLICY_SETS.
+In the environment: DATAPATH; DEDICATED_HOSTS=1, as with the chart; STEPS, the functions of mock_forwarding.py to run (all); SELVAGE_SEED and POLICY_SETS.
 """
 import sys
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""The three ways in which a test cluster gets its network."""
+"""The ways in which a test cluster gets its network."""
 import json
 import os
 import shutil
@@ -6,6 +6,7 @@ from pathlib import Path
 
 from api import SERVER, path
 from cluster import CRASHES, Cluster
+from images import with_binary
 from testbed import (
     NODES,
     POD_NETWORKS,
@@ -104,11 +105,12 @@ class Helm(WithSelvage):
         self.import_image(shutil.copy(image, self.work / "selvage.tar"))
         self.helm_install(*values)
 
-    def helm_install(self, *values):
-        run("helm", "install", "selvage", CHART, "-n", "kube-system", "--set", f"apiServer=https://{SERVER}",
+    def helm_install(self, *values, chart=CHART, waits=True):
+        run("helm", "install", "selvage", chart, "-n", "kube-system", "--set", f"apiServer=https://{SERVER}",
             "--set", f"podNetworks={{{','.join(POD_NETWORKS)}}}", *(f"--set={value}" for value in values))
-        self.wait_rolled_out()
-        self.wait_ready()
+        if waits:
+            self.wait_rolled_out()
+            self.wait_ready()
 
     def helm_upgrade(self, *values):
         run("helm", "upgrade", "selvage", CHART, "-n", "kube-system", "--reuse-values", *(f"--set={value}" for value in values))
@@ -135,6 +137,19 @@ class Helm(WithSelvage):
             for container in pod["status"].get("containerStatuses", []):
                 status = container["lastState"].get("terminated", {}).get("exitCode", 0)
                 assert status - 128 not in CRASHES, f"Selvage on {pod['spec']['nodeName']} has crashed with exit status {status}"
+
+
+class Release(Helm):
+    """The chart and the binary of the latest release, for tests of the upgrade."""
+    mode = "release"
+
+    def install(self, binary, image=IMAGE, values=()):
+        version, commit = next(line for line in (ROOT / "RELEASES").read_text().splitlines() if not line.startswith("#")).split()[:2]
+        assert run(binary, "--version") == version
+        run("sh", "-ec", 'git -c safe.directory="$0" -C "$0" archive "$1" Packaging/helm | tar -x -C "$2"', ROOT, commit, self.work)
+        self.copy_binary(binary)
+        self.import_image(with_binary(image, binary, self.work / "released.tar"))
+        self.helm_install(*values, chart=self.work / "Packaging/helm/selvage")
 
 
 class Tenant(WithSelvage):
@@ -206,7 +221,7 @@ class Tenant(WithSelvage):
             assert is_running(self.pid(node, "selvage")), f"Selvage on {node} has exited"
 
 
-MODES = {kind.mode: kind for kind in (Peer, Helm, Tenant)}
+MODES = {kind.mode: kind for kind in (Peer, Helm, Release, Tenant)}
 
 
 def running_testbed():

@@ -165,6 +165,9 @@ class Testbed:
     def start_control_plane(self):
         self.start("n1", "etcd", "--data-dir", self.work / "etcd")
         self.start_api_server()
+        self.start_controllers()
+
+    def start_controllers(self):
         common = [f"--kubeconfig={self.kubeconfig}", "--leader-elect=false", "--secure-port=0", "--kube-api-qps=200"]
         self.start("n1", "kube-controller-manager", *common, f"--root-ca-file={self.work}/crt",
                    f"--service-account-private-key-file={self.work}/key", "--flex-volume-plugin-dir=/var/lib/volumes")

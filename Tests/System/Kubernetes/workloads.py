@@ -1,4 +1,4 @@
-"""The pods, Services, policies and VMs of one scene."""
+"""The pods, Services, policies and VMs of one test."""
 import contextlib
 import json
 import subprocess
@@ -12,7 +12,7 @@ from probes import PROTOCOLS, Place, Servers, by_family
 from testbed import NODES, node_addresses, run, until
 
 PORTS = (80, 81, 82)
-# Starting a pod is expensive, so scenes share these. Each has a namespace, a node, and the number of its named ports.
+# Starting a pod is expensive, so tests share these. Each has a namespace, a node, and the number of its named ports.
 SHARED_PODS = {"a": ("default", "n1", 80), "b": ("default", "n2", 80), "c": ("default", "n2", 81), "d": ("default", "n3", 81),
                "e": ("red", "n1", 82), "f": ("blue", "n3", 80)}
 TEMPORARY = {"temporary": "true"}
@@ -62,7 +62,7 @@ class Service:
 
 
 class Workloads(contextlib.ExitStack):
-    """What a scene gets. Its callbacks run when the scene ends. Its Kubernetes objects stay for inspection until the next begins."""
+    """What a test gets. Its callbacks run when the test ends. Its Kubernetes objects stay for inspection until the next begins."""
 
     def __init__(self, testbed):
         super().__init__()

@@ -104,7 +104,7 @@ struct LifecycleTests {
         func apply(_ json: Value, services: String) throws -> (changes: Int, problems: [String]) {
             var edit = TopologyEdit(topology)
             let problems = try ChartValues(["data": ["values.json": json]]).apply(
-                to: &edit, serviceNetworks: [services], nodeAddresses: node.addresses)
+                to: &edit, serviceNetworks: [services], nodeAddresses: node.addresses, format: 14)
             topology = edit.topology
             return (edit.changed.count, problems.map(\.object))
         }

@@ -41,11 +41,30 @@ struct WatchTests {
     @Test mutating func aBrokenWatchResumesAtItsBookmark() throws {
         try list([:])
         _ = try state.receive(event: ["type": "BOOKMARK", "object": object("", "x", version: "9")])
-        state.fail(status: 0)
+        state.fail(status: 503)
         #expect(state.next == .watch(from: "9"))
         #expect(changes() == [])
         state.fail(status: 410)
         #expect(state.next == .list(continuing: nil))
+    }
+
+    @Test mutating func aLostConnectionListsAgain() throws {
+        try list([:])
+        state.fail(status: 0)
+        #expect(state.next == .list(continuing: nil))
+    }
+
+    /// A number is a response with that revision, and `nil` is a failure.
+    @Test(
+        arguments: [
+            ([5, 6, 6], false), ([5, nil, 6], false), ([nil, nil, 6], false), ([5, nil, nil, 6], true), ([5, 4], true),
+        ] as [([UInt64?], Bool)])
+    func probesNoticeARestoreOrALongOutage(responses: [UInt64?], isOutdated: Bool) {
+        var check = ServerCheck()
+        for revision in responses {
+            if revision == nil { check.noteFailure("timeout") } else { check.noteResponse(of: nil, revision: revision) }
+        }
+        #expect(check.isOutdated == isOutdated && check.failure == nil)
     }
 
     @Test mutating func onlyNetChangesAreReported() throws {

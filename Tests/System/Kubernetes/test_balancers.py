@@ -7,19 +7,19 @@ import subprocess
 from checks import check
 from networks import BALANCER_RANGES
 from probes import BLOCKED, FAMILIES, expect, probes
-from scenes import SELVAGE, scene
+from pytest import mark
 from testbed import NODES, node_addresses, run, until
 from workloads import INTERNET, LAN, at
 
 
-def balancer(k, pods, **spec):
-    """A Service and its LoadBalancer addresses."""
+def balancer(k, pods, number=9, **spec):
+    """A Service and its LoadBalancer addresses. With kube-proxy, these end in `number`."""
     if k.testbed.mode == "helm" and "loadBalancer" not in run("helm", "get", "values", "selvage", "-n", "kube-system"):
         k.testbed.helm_upgrade(f"loadBalancer.addresses={{{','.join(BALANCER_RANGES)}}}")
     service = k.service(pods, type="LoadBalancer", **spec)
     if k.testbed.mode == "peer":
         # kube-proxy neither assigns nor announces addresses.
-        ingress = [{"ip": "203.0.113.9"}, {"ip": "2001:db8:113::9"}]
+        ingress = [{"ip": f"203.0.113.{number}"}, {"ip": f"2001:db8:113::{number}"}]
         k.api.patch("services", f"{service.name}/status", {"status": {"loadBalancer": {"ingress": ingress}}})
         k.route(assigned(k, service), pods[0].node)
     until(lambda: len(assigned(k, service).addresses) == len(FAMILIES), f"the assignment of both addresses to {service.name}", 60)
@@ -52,8 +52,8 @@ def expect_health(service, healthy):
     check(f"the health port reports endpoints on {healthy} only")
 
 
-@scene(*SELVAGE)
-def balancer_addresses(k):
+@mark.modes("helm", "tenant")
+def test_balancer_addresses(k):
     a, b, d = k.pods("abd")
     (first, one), (second, other) = balancer(k, [b]), balancer(k, [d], allocateLoadBalancerNodePorts=False)
     for family, span in zip(FAMILIES, BALANCER_RANGES):
@@ -68,8 +68,8 @@ def balancer_addresses(k):
     check("the other Service keeps its addresses", assigned(k, second) == other)
 
 
-@scene(*SELVAGE)
-def balancer_exhaustion(k):
+@mark.modes("helm", "tenant")
+def test_balancer_exhaustion(k):
     [b] = k.pods("b")
     first, freed = balancer(k, [b])
     low, high = (int(ipaddress.ip_address(address)) for address in BALANCER_RANGES[0].split("-"))
@@ -83,8 +83,7 @@ def balancer_exhaustion(k):
     expect("it gets the next free address", probes([LAN], [assigned(k, late)], 8000, [b]))
 
 
-@scene()
-def balancer_local(k):
+def test_balancer_local(k):
     a, b, d = k.pods("abd")
     service, front = balancer(k, [b], externalTrafficPolicy="Local")
     expect("with policy Local, the address leads to a node with an endpoint", probes([INTERNET], [front], 8000, [b], keeps_address=True))
@@ -97,8 +96,7 @@ def balancer_local(k):
         expect("the announcement follows the endpoint", probes([INTERNET], [front], 8000, [d], keeps_address=True))
 
 
-@scene()
-def source_ranges(k):
+def test_source_ranges(k):
     a, b = k.pods("ab")
     service, front = balancer(k, [b], loadBalancerSourceRanges=["198.51.100.0/24", "2001:db8:1::/64"])
     expect("only the source ranges reach the address", probes([INTERNET], [front], 8000, [b]) + probes([LAN, a], [front], 8000, BLOCKED))
@@ -107,8 +105,8 @@ def source_ranges(k):
     expect("the ranges can change", probes([LAN], [front], 8000, [b]) + probes([INTERNET], [front], 8000, BLOCKED))
 
 
-@scene(*SELVAGE)
-def balancer_failover(k):
+@mark.modes("helm", "tenant")
+def test_balancer_failover(k):
     # Policy Local keeps the address away from n1, which has the control plane.
     pods = k.pods("bd")
     _, front = balancer(k, pods, externalTrafficPolicy="Local")
@@ -126,8 +124,8 @@ def balancer_failover(k):
     k.testbed.wait_ready()
 
 
-@scene("helm")
-def balancer_bgp(k):
+@mark.modes("helm")
+def test_balancer_bgp(k):
     b, d = k.pods("bd")
     text = f"router id {LAN.addresses[4]}; protocol device {{}}\n"
     values = ["loadBalancer.addresses={203.0.113.64/28,2001:db8:113::40/124}", "loadBalancer.bgp.as=4200000001"]

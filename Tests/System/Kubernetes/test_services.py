@@ -6,7 +6,6 @@ import signal
 from api import is_ready
 from checks import check
 from probes import BLOCKED, REFUSED, ask, expect, probes, repeating, send_all
-from scenes import scene
 from testbed import until
 from workloads import INTERNET, LAN, TEMPORARY, at, both_protocols, pod_spec, unique
 
@@ -40,8 +39,7 @@ def expect_open(what, connections, server):
     check(what)
 
 
-@scene()
-def cluster_ip(k):
+def test_cluster_ip(k):
     a, b, c, d = k.pods("abcd")
     service = k.service([b, d])
     batch = probes([a, c], [service], 8000, [b, d], keeps_address=True)
@@ -53,8 +51,7 @@ def cluster_ip(k):
     expect("a deleted Service stops forwarding", probes([a, c, k.node("n3")], [service], 8000, BLOCKED))
 
 
-@scene()
-def service_ports(k):
+def test_service_ports(k):
     a, b, d = k.pods("abd")
     named = [port | {"targetPort": port["name"]} for port in both_protocols(port=8000)]
     service = k.service([b, d], ports=[*named, {"name": "other", "port": 9000, "targetPort": 82}])
@@ -74,16 +71,14 @@ def service_ports(k):
     expect("another proxy's Service is ignored", probes([a], [service], 8001, BLOCKED))
 
 
-@scene()
-def hairpin(k):
+def test_hairpin(k):
     [b] = k.pods("b")
     service = k.service([b], type="NodePort")
     expect("a pod reaches itself through a ClusterIP", probes([b], [service], 8000, [b]), times=2)
     expect("and through NodePorts", probes([b], k.nodes(), service.node_port, [b]))
 
 
-@scene()
-def node_port(k):
+def test_node_port(k):
     a, b, c = k.pods("abc")
     service, nodes = k.service([b], type="NodePort"), k.nodes()
     # Kubernetes allows SNAT here. Selvage promises more.
@@ -95,8 +90,7 @@ def node_port(k):
     expect("it closes when the type changes", probes([INTERNET], nodes, service.node_port, BLOCKED) + probes([a], [service], 8000, [b]))
 
 
-@scene()
-def external_ips(k):
+def test_external_ips(k):
     a, b, c = k.pods("abc")
     external = at("203.0.113.1", "2001:db8:113::1")
     k.service([b], externalIPs=list(external.addresses.values()))
@@ -106,8 +100,7 @@ def external_ips(k):
         expect(f"outside clients reach it through {node}", probes([INTERNET], [external], 8000, [b], keeps_address=k.testbed.mode != "peer"))
 
 
-@scene()
-def host_endpoints(k):
+def test_host_endpoints(k):
     a, b = k.pods("ab")
     host, nodes = k.pod("n2", hostNetwork=True), k.nodes()
     service = k.service([host], type="NodePort")
@@ -116,8 +109,7 @@ def host_endpoints(k):
     expect("outside clients reach it through every NodePort", probes([INTERNET], nodes, service.node_port, [host]))
 
 
-@scene()
-def session_affinity(k):
+def test_session_affinity(k):
     a, b, c, d = k.pods("abcd")
     service = k.service([b, c, d], type="NodePort", sessionAffinity="ClientIP")
     n1 = k.node("n1")
@@ -142,8 +134,7 @@ def session_affinity(k):
     expect_spread("without affinity, clients use all endpoints again", batch(rest))
 
 
-@scene()
-def internal_local(k):
+def test_internal_local(k):
     a, b, c, d = k.pods("abcd")
     n1, n2, n3 = k.nodes()
     service = k.service([a, b], type="NodePort", internalTrafficPolicy="Local")
@@ -152,8 +143,7 @@ def internal_local(k):
     expect_spread("it doesn't affect the NodePort", probes([INTERNET], [n1, n3], service.node_port, [a, b]))
 
 
-@scene()
-def external_local(k):
+def test_external_local(k):
     a, b, d = k.pods("abd")
     n1, n2, n3 = k.nodes()
     external = at("203.0.113.2", "2001:db8:113::2")
@@ -168,8 +158,7 @@ def external_local(k):
     expect("outside clients of the external IP stay on their node", probes([INTERNET], [external], 8000, [b], keeps_address=True), times=4)
 
 
-@scene()
-def no_endpoints(k):
+def test_no_endpoints(k):
     a, b = k.pods("ab")
     service, n3 = k.service([], type="NodePort"), k.node("n3")
 
@@ -182,8 +171,7 @@ def no_endpoints(k):
     expect("it refuses again after its last endpoint", batch(REFUSED))
 
 
-@scene()
-def endpoint_slices(k):
+def test_endpoint_slices(k):
     a, b, c, d = k.pods("abcd")
     service = k.service([], selector=None)
     k.endpoints(service, [b])
@@ -205,8 +193,7 @@ def endpoint_slices(k):
     expect("an endpoint can be outside the cluster", probes([a, k.node("n2")], [service], 8000, [INTERNET]))
 
 
-@scene()
-def terminating(k):
+def test_terminating(k):
     a, d = k.pods("ad")
     # As process 1, `sleep` ignores SIGTERM.
     old, n2 = k.pod("n2", terminationGracePeriodSeconds=600), k.node("n2")
@@ -223,8 +210,7 @@ def terminating(k):
     expect("without ready endpoints, terminating ones serve", probes([a], [service], 8000, [old]), times=4)
 
 
-@scene()
-def rolling_deployment(k):
+def test_rolling_deployment(k):
     [a] = k.pods("a")
     service = k.service([], type="NodePort", ports=[{"port": 80}])
     labels = TEMPORARY | {service.name: "endpoint"}

@@ -4,8 +4,8 @@ import json
 from checks import check, refused
 from cluster import wait_for
 from probes import BLOCKED, expect, probes
-from scenes import SELVAGE, scene
-from scenes_services import expect_open, hold
+from pytest import mark
+from test_services import expect_open, hold
 from testbed import NODES, until
 from workloads import at, selecting, unique
 
@@ -47,8 +47,8 @@ def change_leader(k):
     until(lambda: selvage.status("n1").get("leader") not in (None, former), "the change of the leader")
 
 
-@scene(*SELVAGE)
-def absent_api_server(k):
+@mark.modes("helm", "tenant")
+def test_absent_api_server(k):
     app, selvage = Application(k), k.testbed.selvage
     before, connections = app.revisions(), hold(k, app.a, app.service)
 
@@ -70,8 +70,8 @@ def absent_api_server(k):
     app.expect_untouched(before)
 
 
-@scene(*SELVAGE)
-def leader_change(k):
+@mark.modes("helm", "tenant")
+def test_leader_change(k):
     app = Application(k)
     before, connections = app.revisions(), hold(k, app.a, app.service)
     change_leader(k)
@@ -82,8 +82,8 @@ def leader_change(k):
     app.expect_untouched(before)
 
 
-@scene("tenant")
-def missed_changes(k):
+@mark.modes("tenant")
+def test_missed_changes(k):
     app = Application(k)
     for node in NODES:
         k.testbed.stop(node, "selvage")
@@ -98,8 +98,8 @@ def missed_changes(k):
            probes([app.a, app.d], [service], 8000, [app.b]) + probes([app.a], [app.service], 8000, BLOCKED), seconds=120)
 
 
-@scene(*SELVAGE)
-def events(k):
+@mark.modes("helm", "tenant")
+def test_events(k):
     a, b, d = k.pods("abd")
     inside = k.service([b], externalIPs=[d.addresses[4]], ports=[{"port": 80}])
     check(f"an external IP in the pod network gets an Event: {k.warning(inside.name)}")
@@ -123,8 +123,8 @@ def events(k):
     expect("it works once it is corrected", probes([a], [b], 80, [b]) + probes([d], [b], 80, BLOCKED))
 
 
-@scene(*SELVAGE)
-def drift(k):
+@mark.modes("helm", "tenant")
+def test_drift(k):
     app, selvage = Application(k), k.testbed.selvage
     names = dict(app.revisions().keys())
     assert "outbound" in selvage.objects("ports")[names["ports"]], "the port of b has no chain to remove"
@@ -137,8 +137,8 @@ def drift(k):
                 lambda command=command: selvage.ask("n1", *command, names["ports"]))
 
 
-@scene(*SELVAGE)
-def history(k):
+@mark.modes("helm", "tenant")
+def test_history(k):
     """The history keeps 1000 changes of a caller. Pods on a node without a kubelet cause that many at little cost."""
     selvage, marker = k.testbed.selvage, unique("marker")
     selvage.ask("n1", "create", "tenant", marker)

@@ -1,15 +1,16 @@
 """Kubernetes as one tenant of an existing cluster, beside VMs."""
 from checks import check, refused
 from probes import BLOCKED, expect, probes
-from scenes import scene
-from scenes_controller import Application
-from scenes_pods import expect_dns
+from pytest import mark
+from test_controller import Application
+from test_pods import expect_dns
 from testbed import until
 from workloads import INTERNET, at, both_protocols, selecting
 
+pytestmark = mark.modes("tenant")
 
-@scene("tenant")
-def vms(k):
+
+def test_vms(k):
     a, b = k.pods("ab")
     manifest = k.testbed.manifest()
     manifest["bridges"]["vms"] = {"subnet": ["10.50.0.0/24", "fd00:50::/64"]}
@@ -31,8 +32,7 @@ def vms(k):
     expect("policies match VMs by ipBlock, never as pods", probes([a, far], [service], 8000, [b]) + probes([near], [service], 8000, BLOCKED))
 
 
-@scene("tenant")
-def grants(k):
+def test_grants(k):
     [b] = k.pods("b")
     n2, foreign = k.node("n2"), at("203.0.113.200", "2001:db8:113::200")
     k.route(foreign, "n2")
@@ -54,8 +54,7 @@ def grants(k):
     expect("changed grants apply to existing Services", probes([INTERNET], [n2], service.node_port, BLOCKED) + probes([INTERNET], [foreign], 8000, [b]))
 
 
-@scene("tenant")
-def membership(k):
+def test_membership(k):
     a, b = k.pods("ab")
     testbed, roles = k.testbed, k.testbed.selvage.roles("n1")
     k.create("nodes", "stranger")
@@ -76,8 +75,7 @@ def membership(k):
     expect("the host returns as the member that it was", probes([a, k.node("n3")], [k.service([d])], 8000, [d]), seconds=120)
 
 
-@scene("tenant")
-def manifests(k):
+def test_manifests(k):
     app = Application(k)
     before = app.revisions()
     k.testbed.apply()

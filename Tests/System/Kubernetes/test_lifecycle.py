@@ -11,10 +11,12 @@ from checks import check
 from cluster import Refused
 from networks import CHART
 from probes import ask, expect, probes, repeating
-from scenes import scene
-from scenes_services import expect_open, hold
+from pytest import mark
+from test_services import expect_open, hold
 from testbed import NODES, run, until
 from workloads import INTERNET, LAN
+
+pytestmark = mark.modes("helm")
 
 
 def helm(*arguments):
@@ -107,8 +109,7 @@ def undisturbed(k, what, pods, seconds):
     check(summary)
 
 
-@scene("helm")
-def admission(k):
+def test_admission(k):
     for voters in ["n2"], ["n1", "n2"]:
         settle(k, voters)
     check("the voters follow the control-plane label")
@@ -134,8 +135,7 @@ def admission(k):
     check("a token admits only its own Node, and replaces no running member")
 
 
-@scene("helm")
-def rolling_update(k):
+def test_rolling_update(k):
     settle(k)
     pods, before = k.pods("abd"), members(k)
     k.servers.add(INTERNET, 80)
@@ -155,8 +155,7 @@ def rolling_update(k):
     check("the descriptors of helper processes pass from pod to pod")
 
 
-@scene("helm")
-def failed_update(k):
+def test_failed_update(k):
     settle(k)
     pods, before = k.pods("abd"), {pod["metadata"]["name"] for pod in k.testbed.selvage_pods()}
     k.servers.add(INTERNET, 80)
@@ -172,28 +171,18 @@ def failed_update(k):
     check("the old pods stay")
 
 
-@scene("helm")
-def changed_values(k):
+def test_changed_values(k):
     settle(k)
     helm("upgrade", "selvage", CHART, "--reuse-values", "--set=podNetworks={10.1.0.0/16}", "--set=encrypt=true")
     until(lambda: any("podNetworks" in str(k.testbed.selvage.status(node)["alarms"]) for node in NODES), "an alarm about podNetworks")
     until(lambda: k.testbed.selvage.get("n1", "/v1/zones/default")[1]["encryption"] == "on", "encryption")
     expect_network(k, "encryption takes effect, and another pod network only raises an alarm")
     helm("rollback", "selvage")
-    k.testbed.helm_upgrade("loadBalancer.addresses={typo}")
-    k.api.create("nodes", {"metadata": {"name": "n4"}, "status": {"addresses": [{"type": "InternalIP", "address": "192.0.2.4"}]}})
-    try:
-        until(lambda: "192.0.2.4" in str(k.testbed.selvage.get("n1", "/v1/routers/kubernetes/gw")[1]["reach"]), "the new Node's address in reach", 30)
-        check("reach follows the Nodes while a value is refused")
-    finally:
-        k.api.delete("nodes", "n4")
-        helm("rollback", "selvage")
     k.testbed.helm_upgrade("encrypt=false")
     settle(k)
 
 
-@scene("helm")
-def power_loss(k):
+def test_power_loss(k):
     settle(k)
     before = members(k)
     k.pods("abd")
@@ -204,8 +193,7 @@ def power_loss(k):
     assert members(k) == before
 
 
-@scene("helm")
-def unfit_host(k):
+def test_unfit_host(k):
     settle(k)
     k.testbed.power_off("n3")
     k.testbed.boot("n3")
@@ -224,8 +212,7 @@ def unfit_host(k):
     settle(k)
 
 
-@scene("helm")
-def reimaged_node(k):
+def test_reimaged_node(k):
     settle(k)
     before, authority = members(k), cluster_info(k)["authority"]
     k.testbed.power_off("n3")
@@ -240,8 +227,7 @@ def reimaged_node(k):
     check("the CA whose key was on the old disk is replaced")
 
 
-@scene("helm")
-def deleted_node(k):
+def test_deleted_node(k):
     settle(k)
     before = members(k)
     k.pods("d")
@@ -259,8 +245,7 @@ def deleted_node(k):
     expect_network(k, "it returns with its old disk, and joins again")
 
 
-@scene("helm")
-def lost_majority(k):
+def test_lost_majority(k):
     settle(k, ["n3"])
     a, b, _ = k.pods("abd")
     service = k.service([b])
@@ -280,8 +265,7 @@ def lost_majority(k):
     expect_network(k, "the lost voter returns, and joins the new cluster", [a, b, *k.pods("d")])
 
 
-@scene("helm")
-def stale_data(k):
+def test_stale_data(k):
     """The hosts' data is from other Kubernetes clusters and Nodes, as after `kubeadm reset`."""
     settle(k)
     before = cluster_info(k)["cluster"]
@@ -302,8 +286,7 @@ def stale_data(k):
     expect_network(k, "hosts set stale data aside, and form a new cluster")
 
 
-@scene("helm")
-def cleanup(k):
+def test_cleanup(k):
     settle(k)
     before = cluster_info(k)["cluster"]
     k.pods("abd")

@@ -8,7 +8,6 @@ from checks import check
 from generator import NAMESPACE_LABELS, POD_LABELS, Generator
 from oracle import Party, allows
 from probes import BLOCKED, FAMILIES, PROTOCOLS, Probe, expect
-from scenes import SELVAGE, scene
 from workloads import INTERNET, PORTS, both_protocols
 
 SEED = int(os.environ.get("SELVAGE_SEED", "1"))
@@ -87,7 +86,6 @@ class Comparison:
         yield from (f"policy {'/'.join(key)} {json.dumps(spec)}" for key, spec in self.policies.items())
 
 
-@scene(*SELVAGE)
 def random_policies(k):
     comparison = Comparison(k)
     comparison.compare("without policies")

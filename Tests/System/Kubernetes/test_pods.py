@@ -7,15 +7,13 @@ from concurrent.futures import ThreadPoolExecutor
 
 from checks import check
 from probes import BLOCKED, FAMILIES, PROTOCOLS, expect, probes
-from scenes import scene
 from testbed import DNS, until
 from workloads import INTERNET, both_protocols
 
 BULK_PORT = 90
 
 
-@scene()
-def connectivity(k):
+def test_connectivity(k):
     pods, nodes = k.pods("abcd"), k.nodes()
     expect("pods reach all pods without NAT", [p for pod in pods for p in probes(pods, [pod], 80, [pod], keeps_address=True)])
     expect("nodes reach all pods", [p for pod in pods for p in probes(nodes, [pod], 80, [pod])])
@@ -24,15 +22,13 @@ def connectivity(k):
     expect("pods reach all nodes", [p for node in nodes for p in probes(pods, [node], 80, [node])])
 
 
-@scene()
-def egress(k):
+def test_egress(k):
     k.servers.add(INTERNET, 80)
     expect("egress has the address of the pod's node",
            [p for pod in k.pods("abd") for p in probes([pod], [INTERNET], 80, [INTERNET], seen=k.node(pod.node))])
 
 
-@scene()
-def host_port(k):
+def test_host_port(k):
     a, b = k.pods("ab")
     n1, n2, _ = k.nodes()
     pod = k.pod("n2", container={"ports": both_protocols(containerPort=80, hostPort=8080)})
@@ -57,8 +53,7 @@ def expect_dns(client, name, target):
     check(f"{client} resolves {name} by cluster DNS")
 
 
-@scene()
-def dns(k):
+def test_dns(k):
     a, b = k.pods("ab")
     service, headless = k.service([b]), k.service([b], clusterIP="None")
     for client in a, b, k.node("n1"), k.node("n3"):
@@ -66,8 +61,7 @@ def dns(k):
     expect_dns(a, headless.name, b)
 
 
-@scene()
-def api_service(k):
+def test_api_service(k):
     context = ssl.create_default_context(cafile=k.testbed.work / "crt")
 
     def handshake(client):
@@ -96,8 +90,7 @@ def transfer(client, target, port, server):
                     raise AssertionError(f"{what} failed: {error}") from None
 
 
-@scene()
-def large_transfers(k):
+def test_large_transfers(k):
     a, b = k.pods("ab")
     n1 = k.node("n1")
     ports = [*both_protocols(port=8000, targetPort=80), {"name": "bulk", "port": BULK_PORT}]

@@ -16,8 +16,8 @@ from probes import (
     repeating,
     send_all,
 )
-from scenes import SELVAGE, scene
-from scenes_services import expect_open, expect_spread, hold
+from pytest import mark
+from test_services import expect_open, expect_spread, hold
 from testbed import NODES, until
 from workloads import INTERNET, both_protocols, selecting, unique
 
@@ -44,8 +44,8 @@ def send(place, family, address, text, source=None, port=SINK_PORT):
         sender.sendto(text.encode(), (address, port))
 
 
-@scene(*SELVAGE)
-def isolation(k):
+@mark.modes("helm", "tenant")
+def test_isolation(k):
     a, b, c, d = k.pods("abcd")
     n1, n2, _ = k.nodes()
     k.servers.add(n2, 80)
@@ -68,8 +68,8 @@ def isolation(k):
     expect("deleting the policy opens the pod again", to_b([c, d, n1], [b]) + probes([b], [n2], 80, [n2]))
 
 
-@scene(*SELVAGE)
-def first_packet(k):
+@mark.modes("helm", "tenant")
+def test_first_packet(k):
     """Sends to and from a sandbox from the moment that its namespace exists, which is before CNI ADD."""
     a, b, d = k.pods("abd")
     k.label(d, {"role": "new"})
@@ -98,8 +98,8 @@ def first_packet(k):
     check(f"a new pod is isolated from its first packet on: {sorted(arrived)}", arrived == allowed)
 
 
-@scene(*SELVAGE)
-def reuse(k):
+@mark.modes("helm", "tenant")
+def test_reuse(k):
     a, b = k.pods("ab")
     k.policy(selecting(name="b"), ingress=[{"from": [selecting(role="trusted")]}])
     k.policy(selecting(role="trusted"), ingress=[])
@@ -130,8 +130,8 @@ def reuse(k):
             check(f"and no IPv{family} connection", ask(twin).error)
 
 
-@scene(*SELVAGE)
-def annotations(k):
+@mark.modes("helm", "tenant")
+def test_annotations(k):
     a, b = k.pods("ab")
     k.policy(selecting(name="b"), ingress=[{"from": [selecting(name="a")]}])
     # containerd passes annotations only to plugins that ask for them.
@@ -148,8 +148,8 @@ def annotations(k):
     expect("annotations choose no address, group or port", probes([pod], [b], 80, BLOCKED) + probes([a], [b], 80, [b]) + probes([pod], [a], 80, [a]))
 
 
-@scene(*SELVAGE)
-def spoofing(k):
+@mark.modes("helm", "tenant")
+def test_spoofing(k):
     a, b, c, d = k.pods("abcd")
     n1, n2, _ = k.nodes()
     ports = [*both_protocols(port=8000, targetPort=80), {"name": "sink", "protocol": "UDP", "port": SINK_PORT}]
@@ -175,8 +175,8 @@ def spoofing(k):
     check("neither pods nor outside clients pass as an allowed pod or as the node")
 
 
-@scene(*SELVAGE)
-def fast_path(k):
+@mark.modes("helm", "tenant")
+def test_fast_path(k):
     a, b, d = k.pods("abd")
     service, count = k.service([b, d]), 300
     batch = probes([a], [service], 8000, [b, d])

@@ -1,0 +1,37 @@
+"""Makes a container image with another binary, such as that of a release."""
+import hashlib
+import io
+import json
+import re
+import tarfile
+from pathlib import Path
+
+from testbed import run
+
+
+def add_file(archive, name, data):
+    member = tarfile.TarInfo(name)
+    member.size, member.mode = len(data), 0o755
+    archive.addfile(member, io.BytesIO(data))
+
+
+def with_binary(image, binary, target):
+    """Adds a layer with a dynamically linked binary and its libraries. The image gets the binary's version as its tag."""
+    layer = io.BytesIO()
+    with tarfile.open(fileobj=layer, mode="w") as archive:
+        add_file(archive, "usr/bin/selvage", Path(binary).read_bytes())
+        for library in re.findall(r"=> (/\S+)", run("ldd", binary)):
+            add_file(archive, library.lstrip("/"), Path(library).read_bytes())
+    with tarfile.open(image) as old, tarfile.open(target, "w") as new:
+        [manifest] = json.load(old.extractfile("manifest.json"))
+        configuration = json.load(old.extractfile(manifest["Config"]))
+        configuration["rootfs"]["diff_ids"].append(f"sha256:{hashlib.sha256(layer.getvalue()).hexdigest()}")
+        configuration.pop("history", None)
+        for name in manifest["Layers"]:
+            add_file(new, name, old.extractfile(name).read())
+        add_file(new, "binary.tar", layer.getvalue())
+        add_file(new, "config.json", json.dumps(configuration).encode())
+        add_file(new, "manifest.json", json.dumps([{
+            "Config": "config.json", "Layers": [*manifest["Layers"], "binary.tar"],
+            "RepoTags": [f"localhost/selvage:{run(binary, '--version')}"]}]).encode())
+    return target

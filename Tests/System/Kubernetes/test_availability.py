@@ -1,0 +1,123 @@
+"""The chart is no less available than Kubernetes itself."""
+import os
+import shutil
+import signal
+import time
+from pathlib import Path
+
+import timing
+from probes import ask, expect, probes
+from pytest import mark
+from test_lifecycle import cluster_info, expect_network, members, passes_probe, settle
+from test_services import hold
+from testbed import run, until
+
+pytestmark = mark.modes("helm")
+
+
+def node_process(k, node):
+    for pid in k.testbed.processes(node):
+        try:
+            if Path(f"/proc/{pid}/cmdline").read_bytes().startswith(b"selvage\0node\0"):
+                return pid
+        except OSError:
+            continue
+    return None
+
+
+def test_crashes_restart_the_node_inside_its_pod(k):
+    def restarts():
+        return [pod["status"]["containerStatuses"][0]["restartCount"] for pod in k.testbed.selvage_pods()]
+
+    settle(k)
+    (a, d), before, gaps = k.pods("ad"), restarts(), []
+    expect("pods reach each other", probes([a], [d], 80, [d]))
+    for _ in range(5):
+        crashed, start = node_process(k, "n3"), time.monotonic()
+        os.kill(crashed, signal.SIGKILL)
+        until(lambda crashed=crashed: node_process(k, "n3") not in (None, crashed), "a new node process", 10)
+        with a.connect(d.addresses[4], 80, "UDP", seconds=0.1) as flow:
+            until(lambda flow=flow: ask(flow).server, "traffic", 30)
+        gaps.append(round(time.monotonic() - start, 1))
+        until(lambda: k.testbed.selvage.status("n3").get("leader"), "the node's return")
+    print("seconds without traffic:", gaps)
+    assert max(gaps) < timing.bound(2, 20)
+    settle(k)
+    assert restarts() == before
+
+
+def test_encrypted_tunnels_outlive_a_crash_and_a_failed_update(k):
+    """Only the kernel datapath forwards without a node."""
+    settle(k)
+    k.testbed.helm_upgrade("encrypt=true")
+    k.callback(k.testbed.helm_upgrade, "encrypt=false")
+    until(lambda: k.testbed.selvage.get("n1", "/v1/zones/default")[1]["encryption"] == "on", "encryption")
+    a, b, d = k.pods("abd")
+    connections = {pod.node: hold(k, a, pod, 80) for pod in (b, d)}
+
+    def tunnel_interfaces():
+        return [[line.partition(":")[0] for line in k.testbed.on(node, "ip", "-oneline", "link").splitlines() if " sel-esp" in line]
+                for node in ("n1", "n2", "n3")]
+
+    before = tunnel_interfaces()
+    assert all(before) == (os.environ.get("DATAPATH") == "kernel")
+    os.kill(node_process(k, "n2"), signal.SIGKILL)
+    settle(k)
+    template = k.api.get("daemonsets", "selvage", "kube-system")["spec"]["template"]
+    old = [pod["metadata"]["name"] for pod in k.testbed.selvage_pods()]
+    broken = {"spec": {"containers": [template["spec"]["containers"][0] | {"args": ["--underlay=/missing"]}]}}
+    k.api.patch("daemonsets", "selvage", {"spec": {"template": broken}}, "kube-system")
+    until(lambda: any("resuming" in k.api.get("pods", f"{name}/log", "kube-system") for name in old), "the old pod resuming")
+    k.api.patch("daemonsets", "selvage", {"spec": {"template": template}}, "kube-system")
+    settle(k)
+    assert tunnel_interfaces() == before
+    assert all(ask(connection).server for group in connections.values() for connection in group)
+
+
+def test_a_pod_is_ready_after_a_boot_without_quorum(k):
+    settle(k, ["n3"])
+    k.testbed.power_off("n2", "n3")
+    k.testbed.boot("n2")
+    until(lambda: passes_probe(k, "n2"), "the readiness of n2's pod")
+    k.testbed.boot("n3")
+    settle(k)
+
+
+def restart_etcd(k, action):
+    for program in "kube-apiserver", "etcd":
+        k.testbed.stop("n1", program)
+    action(k.testbed.work / "etcd", k.testbed.work / "etcd-backup")
+    k.testbed.start("n1", "etcd", "--data-dir", k.testbed.work / "etcd")
+    k.testbed.start_api_server()
+
+
+def restore(data, backup):
+    shutil.rmtree(data / "member")
+    shutil.copytree(backup, data, dirs_exist_ok=True)
+
+
+def test_deleting_one_of_two_voters_restores_quorum(k):
+    """The other voter is only cut off. Afterwards, a restored etcd names it and the former cluster again."""
+    settle(k, ["n1", "n2"])
+    before, former = members(k), cluster_info(k)["cluster"]
+    a, d = k.pods("ad")
+    restart_etcd(k, shutil.copytree)
+    run("ip", "link", "set", "n2", "nomaster")
+    k.api.delete("nodes", "n2")
+    until(lambda: cluster_info(k)["cluster"] != former, "the recovery")
+    recovered = cluster_info(k)["cluster"]
+    expect("old and new pods work", probes([a, k.pod("n3")], [k.service([d])], 8000, [d]))
+    restart_etcd(k, restore)
+    # Like an operator after a restore, restart what has cached the lost revisions.
+    for program in "kube-controller-manager", "kube-scheduler", "coredns":
+        k.testbed.stop("n1", program)
+    k.testbed.start_controllers()
+    run("ip", "link", "set", "n2", "master", "lan")
+    for node in k.testbed.powered():
+        k.testbed.stop(node, "kubelet")
+        k.testbed.start_kubelet(node)
+    until(lambda: k.testbed.selvage.status("n2")["cluster"] == recovered, "the return of n2", 180)
+    settle(k, ["n1", "n2"])
+    assert cluster_info(k)["cluster"] == recovered and members(k)["n2"] != before["n2"]
+    k.api.delete("pods", "b", gracePeriodSeconds=0)
+    expect_network(k, "the other voter has joined the survivor")
