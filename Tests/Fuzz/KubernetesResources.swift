@@ -9,7 +9,12 @@ private let kubernetesTenant = try? draw(
     """
     tenants:
       k:
-        kubernetes: { kubeconfig: /k, serviceNetworks: 10.96.0.0/16, hostPorts: 1-65535, externalAddresses: 0.0.0.0/0 }
+        kubernetes:
+          kubeconfig: /k
+          serviceNetworks: 10.96.0.0/16
+          hostPorts: 1-65535
+          externalAddresses: 0.0.0.0/0
+          loadBalancerAddresses: 192.0.2.100-192.0.2.101
         bridges: { pods: { subnet: 10.244.0.0/16 } }
         routers: { gw: { links: [{ bridge: pods }], outside: hosts } }
     """)

@@ -54,6 +54,11 @@ def test_the_client_falls_back_to_the_other_api_servers(k):
     k.pod("a")
 
 
+def test_the_kubeconfig_may_name_an_intermediate_ca(lan):
+    with MockCluster(lan, 1, has_intermediate_ca=True) as k:
+        assert k.pod("a").addresses
+
+
 def test_pods_start_after_etcd_was_restored(k):
     k.pod("a")
     backup = copy.deepcopy((k.api.objects, k.api.history))
@@ -88,7 +93,7 @@ def test_a_restricted_learner_changes_only_its_own_pods(k):
     own, other = k.pod("own", node="n3", portMappings=both_protocols(hostPort=8080, containerPort=80)), k.pod("other")
     expect("its pods work", probes([other], [own], 80, [own]) + probes([INTERNET], [k.node("n3")], 8080, [own]))
     for command in (["create", "bridge", "k8s/new"], ["set", "router", "k8s/gw", "reach=169.254.169.254"], ["drain", "n1"], ["cluster", "transfer", "n2"],
-                    ["log-level", "debug", "--host", "n1"], ["capture", "k8s/pods/other.default", "--count", "1"]):
+                    ["log-level", "debug", "--host", "n1"], ["capture", "k8s/pods/other.default", "--seconds", "1"]):
         with pytest.raises(Refused, match="only voters"):
             k.lan.ask("n3", *command)
     assert "n1" in k.lan.ask("n3", "status")

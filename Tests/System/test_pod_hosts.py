@@ -151,6 +151,7 @@ def test_host_network_endpoints_see_their_clients(k):
     expect("they see external clients, pods and the node",
            probes([INTERNET, a, n1], [front], 8000, [n1], keeps_address=True) + probes([a, n1], [service], 8000, [n1], keeps_address=True)
            + probes([INTERNET, a, n1], [n1], service.node_port, [n1], keeps_address=True), times=2)
+    expect("and get large datagrams", probes([INTERNET, a, n1], [front], 8000, [n1], protocols=["UDP"], size=4000))
 
 
 @BOTH_MODES

@@ -6,7 +6,7 @@ apiServer: ""
 podNetworks: [10.244.0.0/16]
 # Default: the CIDRs of the ServiceCIDR objects. Required before Kubernetes 1.33.
 serviceNetworks: []
-# Destinations to allow for pods that host egress blocks by default, such as networks behind a second NIC.
+# Blocked destinations to allow for pods, such as a cloud's metadata service.
 reach: []
 # External networks that reach pods and ClusterIPs through the nodes. Pods connect to them without SNAT.
 routedNetworks: []

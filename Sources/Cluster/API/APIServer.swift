@@ -54,7 +54,7 @@ package final class APIServer: Sendable {
         if let metricsPort {
             let metrics = APIResponder(
                 endpoints.filter { $0.path == "/metrics" }, foreign: { _, _ in nil },
-                identify: { _ in Caller(.other("the metrics port"), role: .viewer) })
+                identify: { _ in .metricsPort })
             try await serve(at: .address(host: host, port: Int(metricsPort)), metrics)
         }
         // Last, because scripts take a reply on the socket to mean that the node is up.

@@ -59,6 +59,9 @@ struct NodeEndpoints {
         ) { [node] call in
             // Metrics contain tenant names.
             try call.mayRead(nil)
+            if call.query["host"] != nil, call.caller.principal == Caller.metricsPort.principal {
+                throw APIError(403, "forbidden", "Permission denied", "this port serves only its own node's metrics")
+            }
             let text = try await Questions.metrics.ask(node, host: call.query["host"])
             return Reply(status: 200, type: MetricsText.type, body: .bytes(ByteBuffer(string: text)))
         }

@@ -15,6 +15,9 @@ package struct Caller: Sendable {
     /// The node's host, for a caller at its socket.
     private var host: String?
 
+    /// Anyone who reaches the port of `--metrics-port`.
+    package static let metricsPort = Caller(.other("the metrics port"), role: .viewer)
+
     /// A name for errors and the log, such as `key deploy` or `certificate ann`.
     package var name: String { principal.description }
 

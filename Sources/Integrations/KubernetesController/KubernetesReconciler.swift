@@ -23,6 +23,10 @@ package struct KubernetesReconciler: Reconciler {
         var wasWatchDown = false
         var announcements: [ResourceName: String] = [:]
         var nextAnnouncements: ContinuousClock.Instant
+        var hasTranslatedAll = false
+
+        /// A slow API server fails probes, too. It must not keep a session from ever getting through its first lists.
+        var mustListAgain: Bool { hasTranslatedAll && watch?.isOutdated == true }
 
         init(_ cluster: KubernetesCluster, now: ContinuousClock.Instant) {
             (kubeconfig, isRetired) = (cluster.settings.kubeconfig, cluster.settings.isRetired)
@@ -68,7 +72,7 @@ package struct KubernetesReconciler: Reconciler {
             let (tenant, settings) = (cluster.path.tenant, cluster.settings)
             let kept = former[tenant].flatMap {
                 ($0.kubeconfig, $0.isRetired) == (settings.kubeconfig, settings.isRetired)
-                    && $0.watch?.isOutdated != true ? $0 : nil
+                    && !$0.mustListAgain ? $0 : nil
             }
             let session = kept ?? Session(cluster, now: pass.now)
             do { try await advance(session, cluster, now: pass.now) } catch { refusal = error }
@@ -112,6 +116,7 @@ package struct KubernetesReconciler: Reconciler {
             try await write(&session.translator, hasQuotas: session.kubeconfig != nil)
             runtime.fire(Self.trigger)
         }
+        if !session.translator.hasWork { session.hasTranslatedAll = true }
         for feedback in session.translator.takeFeedback() {
             if case .warning(let origin, _, let text) = feedback {
                 Log.kubernetes.warning(

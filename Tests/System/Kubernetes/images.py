@@ -29,9 +29,10 @@ def with_binary(image, binary, target):
         configuration.pop("history", None)
         for name in manifest["Layers"]:
             add_file(new, name, old.extractfile(name).read())
-        add_file(new, "binary.tar", layer.getvalue())
+        added = f"layer-{len(manifest['Layers'])}.tar"
+        add_file(new, added, layer.getvalue())
         add_file(new, "config.json", json.dumps(configuration).encode())
         add_file(new, "manifest.json", json.dumps([{
-            "Config": "config.json", "Layers": [*manifest["Layers"], "binary.tar"],
+            "Config": "config.json", "Layers": [*manifest["Layers"], added],
             "RepoTags": [f"localhost/selvage:{run(binary, '--version')}"]}]).encode())
     return target

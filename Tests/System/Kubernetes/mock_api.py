@@ -21,19 +21,28 @@ DOWN, FAILED_PAGE, EXPIRED_PAGE, CUT_PAGE = "down", "a failed page", "an expired
 class MockAPI(http.server.ThreadingHTTPServer):
     """Tests call its methods directly. They are named like those of `api.API`."""
 
-    def __init__(self, place, directory):
+    def __init__(self, place, directory, has_intermediate_ca=False):
         address = place.addresses[4]
         super().__init__((address, PORT), Handler, bind_and_activate=False)
         self.objects, self.history = collections.defaultdict(dict), collections.defaultdict(list)
         # By resource: the oldest version that can be watched, the current fault, and the number of requests that met a fault.
         self.oldest, self.faults, self.failures = collections.Counter(), {}, collections.Counter()
         self.changed, self.events, self.token, self.lists = threading.Condition(), [], "first", 0
-        self.kubeconfig, self.token_file, key, certificate = (Path(directory, name) for name in ("k8s.conf", "token", "api.key", "api.crt"))
-        run("openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj", "/CN=mock",
-            "-addext", f"subjectAltName=IP:{address},DNS:kubernetes.default.svc", "-keyout", key, "-out", certificate)
+        self.kubeconfig, self.token_file = Path(directory, "k8s.conf"), Path(directory, "token")
+
+        def issue(name, issuer, *options):
+            files = Path(directory, f"{name}.crt"), Path(directory, f"{name}.key")
+            run("openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj", f"/CN={name}",
+                "-out", files[0], "-keyout", files[1], *(["-CA", issuer[0], "-CAkey", issuer[1]] if issuer else []), *options)
+            return files
+
+        authority = issue("api-root", None)
+        if has_intermediate_ca:
+            authority = issue("api-intermediate", authority)
+        certificate, key = issue("api", authority, "-addext", f"subjectAltName=IP:{address},DNS:kubernetes.default.svc")
         self.token_file.write_text(self.token)
         self.kubeconfig.write_text(json.dumps({
-            "clusters": [{"name": "mock", "cluster": {"server": f"https://{address}:{PORT}", "certificate-authority": certificate.name}}],
+            "clusters": [{"name": "mock", "cluster": {"server": f"https://{address}:{PORT}", "certificate-authority": authority[0].name}}],
             "users": [{"name": "mock", "user": {"tokenFile": self.token_file.name}}],
             "contexts": [{"name": "mock", "context": {"cluster": "mock", "user": "mock"}}], "current-context": "mock"}))
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)

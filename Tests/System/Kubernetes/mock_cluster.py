@@ -18,13 +18,13 @@ def netns(place):
 
 
 class MockCluster(contextlib.ExitStack):
-    def __init__(self, lan, count, **settings):
+    def __init__(self, lan, count, has_intermediate_ca=False, **settings):
         """The settings are further keys of the manifest's `kubernetes`."""
         super().__init__()
         resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
         lan.build(count, far_serves=False)
         self.lan, self.running, self.numbers, self.settings = lan, {}, itertools.count(1), settings
-        self.servers, self.api = Servers(self), MockAPI(Place("router", netns(lan.router), ROUTER), lan.directory)
+        self.servers, self.api = Servers(self), MockAPI(Place("router", netns(lan.router), ROUTER), lan.directory, has_intermediate_ca)
         # The far server plays the outside host of the tests, which serve there themselves.
         INTERNET.netns, INTERNET.addresses = netns(lan.far), FAR
         self.nodes = [Place(f"n{n}", netns(host), {family: host_address(n, family) for family in FAMILIES}, f"n{n}")

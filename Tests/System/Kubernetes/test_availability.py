@@ -120,4 +120,4 @@ def test_deleting_one_of_two_voters_restores_quorum(k):
     settle(k, ["n1", "n2"])
     assert cluster_info(k)["cluster"] == recovered and members(k)["n2"] != before["n2"]
     k.api.delete("pods", "b", gracePeriodSeconds=0)
-    expect_network(k, "the other voter has joined the survivor")
+    expect_network(k, "the other voter has joined the survivor", [a, *k.pods("b"), d])

@@ -31,6 +31,8 @@ def test_a_worker_changes_only_its_own_node(k):
         worker.patch("nodes", "n2/status", note)
     with raises(Refused, match="not change the labels"):
         worker.patch("nodes", "n3/status", {"metadata": {"labels": {"node-role.kubernetes.io/master": ""}}})
+    with raises(Refused, match="not change the addresses"):
+        worker.patch("nodes", "n3/status", {"status": {"addresses": [{"type": "InternalIP", "address": "192.0.2.99"}]}})
     with raises(Refused, match="only the ConfigMap selvage-cluster"):
         worker.create("configmaps", {"metadata": {"name": "other"}}, "kube-system")
 
@@ -91,5 +93,7 @@ def test_an_update_keeps_chained_plugins_and_can_change_the_tunnel_port(k):
     expect("pods work", probes([a], [pod], 80, [pod]))
     with urllib.request.urlopen("http://192.0.2.3:9742/metrics", timeout=20) as response:
         assert b"selvage_alarms" in response.read()
+    with raises(OSError, match="403"):
+        urllib.request.urlopen("http://192.0.2.3:9742/metrics?host=n1", timeout=20)
     with raises(OSError, match="404"):
         urllib.request.urlopen("http://192.0.2.3:9742/v1/ports", timeout=20)

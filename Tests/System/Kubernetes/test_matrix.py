@@ -34,6 +34,8 @@ def test_matrix(k):
         k.route(external, "n2")
         service, front = balancer(k, [endpoint], number=8 + number, externalTrafficPolicy=policy, internalTrafficPolicy=policy,
                                   externalIPs=list(external.addresses.values()))
+        # Which node announces an address is a matter of chance, and decides whether a host-network pod sees its client.
+        k.route(front, "n2")
         own = {"ClusterIP": (service, 8000), "external IP": (external, 8000), "LoadBalancer": (front, 8000),
                "NodePort of the endpoint's node": (n2, service.node_port), "NodePort of another node": (n1, service.node_port)}
         fronts |= {f"{name}, policy {policy}, to a {kind}": (*target, endpoint) for name, target in own.items()}

@@ -120,4 +120,33 @@ struct LifecycleTests {
         #expect(topology.routers[router]?.routes.map(\.destination.description) == ["::/0", "10.97.0.0/16"])
         #expect(topology.routers[router]?.reach.map(\.network.description) == ["192.0.2.0/24"])
     }
+
+    @Test func theDetectedMTUCountsOnlyForANewCluster() throws {
+        var topology = Topology()
+        topology.zones["default"] = TunnelZone(name: "default")
+        func mtu(_ values: String, detected: Int) throws -> Int? {
+            var edit = TopologyEdit(topology)
+            let json = Value.string(#"{"podNetworks":["10.244.0.0/16"]\#(values)}"#)
+            _ = try ChartValues(["data": ["values.json": json]]).apply(
+                to: &edit, serviceNetworks: ["10.96.0.0/16"], nodeAddresses: [], format: Transaction.format,
+                underlayMTU: detected)
+            topology = edit.topology
+            return topology.zones["default"]?.underlayMTU
+        }
+        #expect(try mtu("", detected: 1450) == 1450)
+        #expect(try mtu("", detected: 9000) == 1450)
+        #expect(try mtu(#","mtu":1400"#, detected: 9000) == 1400)
+    }
+
+    @Test func newValuesWaitForTheEndOfAnUpgrade() throws {
+        let json: Value = #"{"podNetworks":["10.244.0.0/16"],"restrictWorkers":true,"routedNetworks":["10.9.0.0/16"]}"#
+        for (format, waiting) in [(14, ["routedNetworks", "restrictWorkers"]), (Transaction.format, [])] {
+            var edit = TopologyEdit(Topology())
+            let problems = try ChartValues(["data": ["values.json": json]]).apply(
+                to: &edit, serviceNetworks: ["10.96.0.0/16"], nodeAddresses: node.addresses, format: format)
+            let settings = try #require(edit.topology.kubernetesCluster(of: "kubernetes")).settings
+            #expect(problems.map(\.object) == waiting)
+            #expect(settings.hasDedicatedHosts == waiting.isEmpty && settings.restrictsLearners == waiting.isEmpty)
+        }
+    }
 }

@@ -16,7 +16,7 @@ import Wire
     /// Only the API has these.
     private static let bindingKeys = [
         "next", "keep", "published", "container", "novaMetadata", "originalName", "guest", "hostRoutes", "origin",
-        "drained",
+        "drained", "scheduledOn",
     ]
 
     init() throws {
@@ -25,7 +25,7 @@ import Wire
         // Fields and kinds that manifests don't have.
         let container: Value = [
             "owner": "cni", "origin": "pod:default/b", "host": "h1", "interface": "sv1", "keep": .integer(60),
-            "container": "c1",
+            "container": "c1", "scheduledOn": "h1",
             "originalName": "quiet/old", "hostRoutes": ["10.96.0.0/12"],
             "guest": ["id": "incus 1", "name": "b", "host": "h1", "interface": "veth1", "deletedAt": .integer(9)],
             "next": ["host": "h2", "interface": "sv1"],
@@ -42,6 +42,15 @@ import Wire
         resource.password = "s3cret"
         topology.bridges[key.path]?.relaysMetadata = true
         topology.hosts["h1"]?.isDrained = true
+        // Released versions must be able to apply the samples' file, and lack these.
+        topology.zones["default"]?.port = 8472
+        var cluster = try #require(topology.kubernetesCluster(of: "home"))
+        (cluster.settings.hasDedicatedHosts, cluster.settings.restrictsLearners) = (true, true)
+        cluster.settings.routedNetworks = [try Prefix(parsing: "198.51.100.0/24")]
+        topology[cluster.key] = TopologyObject(cluster)
+        var vip = try #require(topology.vips.announced.values.min { $0.path < $1.path })
+        vip.standbyHosts = ["h1"]
+        topology[vip.key] = TopologyObject(vip)
         topology[resource.key] = TopologyObject(resource)
         self.topology = topology
     }

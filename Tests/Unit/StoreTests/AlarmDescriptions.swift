@@ -497,7 +497,7 @@ extension Alarm.Kind {
             [Helm chart value](../how-to/kubernetes-operation.md), keep Selvage's cluster members in sync with the \
             Kubernetes Nodes, replace the CA or finish an upgrade.
             * **Impact:** The failed task is delayed. While one Helm value is invalid, changes to the other values \
-            aren't applied either. An invalid value doesn't stop pods from reaching newly added Kubernetes Nodes.
+            aren't applied either.
             * **Action:** Follow the message: correct the value with `helm upgrade`, check the API server and the \
             `apiServer` value, or remove references to a deleted host.
             """

@@ -19,6 +19,8 @@ spec:
       message: a Selvage pod may change only its own Node
     - expression: "request.resource.resource != 'nodes' || object.metadata.?labels.orValue({}) == oldObject.metadata.?labels.orValue({})"
       message: a Selvage pod may not change the labels of a Node
+    - expression: "request.resource.resource != 'nodes' || object.?status.?addresses.orValue([]) == oldObject.?status.?addresses.orValue([])"
+      message: a Selvage pod may not change the addresses of a Node
     - expression: "request.resource.resource != 'configmaps' || object.metadata.name == 'selvage-cluster'"
       message: a Selvage pod may create only the ConfigMap selvage-cluster
 ---

@@ -5,6 +5,7 @@ import Endpoints
 import FoundationEssentials
 import Linux
 import NIOCore
+import Store
 import Topology
 import Wire
 
@@ -59,6 +60,7 @@ struct CaptureSession {
 
     /// Returns when the hosts capture.
     init(_ port: PortPath, on node: any NodeInterface, isByOperator: Bool) async throws {
+        try node.replica.refuseIfRestricted(node.replica.id)
         id = .random(in: 0..<Mirror.operatorCaptureBit) | (isByOperator ? Mirror.operatorCaptureBit : 0)
         self.node = node
         self.port = port

@@ -86,6 +86,7 @@ package final class Replica: @unchecked Sendable {  // mutable state is confined
     private var haltRemedy: String?
     var watch = WatchState()
     var leaderSeen = NIODeadline.now()
+    private var learnerGuard = LearnerGuard()
     var isBootstrapping = false
     var clock = TickClock(now: .now())
     var timer: Scheduled<Void>?
@@ -172,6 +173,10 @@ package final class Replica: @unchecked Sendable {  // mutable state is confined
                 failed: { [self] reason, remedy in halt(reason, remedy: remedy) }))
         stateApplier.flushLater()
         transport.onMessage = { [unowned self] message in
+            let isAdmitted = learnerGuard.admits(message, at: raft.status, leaderSeen: leaderSeen, now: .now()) {
+                node in withState { $0.isRestricted(node) }
+            }
+            guard isAdmitted else { return }
             step(.receive(message))
             proposeAfterRound()
         }

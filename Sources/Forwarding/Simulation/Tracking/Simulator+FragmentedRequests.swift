@@ -31,6 +31,8 @@ extension Simulator {
         guard scope.hasRecords, let delivery = isPlain ? soleDelivery : reservedDelivery, !delivery.key.hasVLAN,
             zoneObstacle(at: delivery.port) == nil
         else { return nil }
+        // The client's reservation holds the translated tuple, too.
+        if !isPlain, delivery.port.value == ingressPort { return nil }
         guard case .remote(let host, let key) = verdict.outputs[0].destination else {
             return (delivery.port, delivery.key.tuple)
         }

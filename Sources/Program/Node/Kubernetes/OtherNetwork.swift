@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 import KubernetesLifecycle
-import Linux
 import Netlink
 
 /// Recognizes another CNI plugin or kube-proxy on this host.
@@ -12,7 +11,9 @@ enum OtherNetwork {
 
     /// What it has left, in words.
     static func leftovers() throws -> [String] {
-        var found = interfaces.filter { interfaceExists($0) }.map { "the interface \($0)" }
+        // Asking for a missing interface by name would make the kernel run modprobe.
+        let links = Set(try RouteNetlink().links().map(\.name))
+        var found = interfaces.filter(links.contains).map { "the interface \($0)" }
         let tables = try NFTables()
         let hasProxy = [NFTables.Family.ip, .ip6].contains {
             tables.exists(NFTables.Table($0, "kube-proxy"))
