@@ -40,6 +40,15 @@ def test_upgrade_from_the_latest_release():
     Script(RUN, "release", "test_from_release.py").run("--released", released_binary(RELEASES[0]))
 
 
+def is_as_good(ours, reference):
+    """Selvage may keep an address that kube-proxy hides.
+
+    Its paths have the pods' MTU, also to a host-network endpoint. So a client learns of that MTU, as it does on the way to a pod.
+    """
+    ours, reference = (result.removesuffix(", after Packet Too Big") for result in (ours, reference))
+    return ours == reference or (ours, reference) == ("client's address", "another address")
+
+
 @mark.long
 def test_parity_with_kube_proxy(work):
     def matrix(mode):
@@ -47,9 +56,7 @@ def test_parity_with_kube_proxy(work):
         return json.loads((work / mode).read_text())
 
     reference, selvage = matrix("peer"), matrix("helm")
-    differences = {name: (expected, selvage[name]) for name, expected in reference.items() if expected != selvage[name]}
-    # Selvage may keep an address that kube-proxy hides.
-    assert {name: pair for name, pair in differences.items() if pair != ("another address", "client's address")} == {}
+    assert {name: (expected, selvage[name]) for name, expected in reference.items() if not is_as_good(selvage[name], expected)} == {}
 
 
 @mark.long

@@ -1,10 +1,12 @@
 """Every kind of client, Service and endpoint. ../test_kubernetes.py compares the results of Selvage and kube-proxy."""
+import errno
 import ipaddress
 import itertools
 import json
 import os
 from pathlib import Path
 
+from cluster import SLOWNESS
 from probes import expect, family_of, probes, send_all
 from test_balancers import balancer
 from workloads import INTERNET, at, both_protocols
@@ -49,8 +51,10 @@ def test_matrix(k):
             addresses = {entry["local"] for link in json.loads(k.testbed.on(client.name, "ip", "-json", "address")) for entry in link["addr_info"]}
         batch = {f"{traffic} over IPv{family_of(probe.address)} from {client_name} to {name}": probe
                  for name, (target, port, endpoint) in fronts.items() for probe in probes([client], [target], port, [endpoint], **options)}
-        for (name, probe), reply in zip(batch.items(), send_all(list(batch.values()), 2.5), strict=True):
+        for (name, probe), reply in zip(batch.items(), send_all(list(batch.values()), 2.5 * SLOWNESS), strict=True):
             results[name] = outcome(probe, reply, addresses)
+            if reply.error == os.strerror(errno.EMSGSIZE):
+                results[name] = f"{outcome(probe, *send_all([probe], 2.5 * SLOWNESS), addresses)}, after Packet Too Big"
     assert {name: found for name, found in results.items() if found.startswith(("transit", "answered"))} == {}
     if file := os.environ.get("MATRIX_FILE"):
         Path(file).write_text(json.dumps(results, indent=0))

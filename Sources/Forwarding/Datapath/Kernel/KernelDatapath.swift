@@ -249,7 +249,7 @@ package final class KernelDatapath: Datapath, @unchecked Sendable {  // `control
     /// The alias tells a later run about an unusual port.
     private static func ensureVXLANInterface(port: UInt16) throws {
         let (route, alias) = (try RouteNetlink(), port == VXLAN.port ? "" : "UDP port \(port)")
-        if let existing = try route.link(named: vxlanInterface) {
+        if interfaceExists(vxlanInterface), let existing = try route.link(named: vxlanInterface) {
             if (existing.alias.hasPrefix("UDP port ") ? existing.alias : "") == alias { return }
             try route.remove(vxlanInterface)
         }
