@@ -7,6 +7,7 @@ Each row and network gets a new cluster of three nodes. Services are IPv4, with 
   change   time until pods on all nodes reach a changed endpoint, and the CPU time of all nodes for that, beyond idling
   pods     time until new pods are Ready
   memory   anonymous memory of Selvage's processes or of kube-proxy, on the node with the most
+  crashes  the longest time without traffic when a node is killed five times in a row; Selvage only
   traffic  new connections and throughput through a ClusterIP, between two nodes
 """
 import argparse
@@ -28,6 +29,7 @@ sys.path[:0] = [str(SYSTEM / "Kubernetes"), str(SYSTEM / "Cluster")]
 from api import is_ready
 from networks import IMAGE, MODES
 from probes import expect, probes, send_all
+from test_availability import crash_gaps
 from testbed import NODES, run, until
 from workloads import Workloads
 
@@ -119,7 +121,7 @@ def pods(k, options):
     start = time.monotonic()
     for name in [k.create_pod(NODES[index % len(NODES)]) for index in range(options.pods)]:
         until(lambda name=name: is_ready(k.api.get("pods", name)), f"the start of {name}", 600)
-    yield f"pods.{options.pods}", time.monotonic() - start, "s", "<= 1.2 x"
+    yield f"pods.{options.pods}", time.monotonic() - start, "s", "<= 1.1 x"
 
 
 def memory(k, options):
@@ -150,7 +152,12 @@ def cluster_ip(k, options):
     yield "clusterip.connections", harness.middle(rates), "1/s", None
 
 
-ROWS = {"change": change, "pods": pods, "memory": memory, "traffic": cluster_ip}
+def crashes(k, _):
+    if k.testbed.mode == "helm":
+        yield "crashes.longest", max(crash_gaps(k, 5)), "s", "<= 2"
+
+
+ROWS = {"change": change, "pods": pods, "memory": memory, "crashes": crashes, "traffic": cluster_ip}
 
 
 def measure(options, mode, row):

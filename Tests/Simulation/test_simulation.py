@@ -16,8 +16,6 @@ MUTANT_RUNS = {"raft": 20_000, "flows": 1000, "keys": 1000, "tracking": 100}
 FAILING_TRACKING_SEEDS = [
     ("--dense", 1220),  # A restore prolongs an idle UDP entry, which then takes its tuple back from a later session.
     ("--dense", 1465),  # A fragmented reply follows the rows of an earlier session that never had a reply.
-    ("--dense", 2182),  # Just after a crash, a hand-over's record reaches the server's host late, and datagrams are lost.
-    ("--dense", 2731),  # A host refuses the rows that a workload makes within milliseconds of replacing another.
 ]
 
 

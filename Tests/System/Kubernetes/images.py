@@ -1,4 +1,4 @@
-"""Makes a container image with another binary, such as that of a release."""
+"""Makes variants of the container image."""
 import hashlib
 import io
 import json
@@ -15,6 +15,23 @@ def add_file(archive, name, data):
     archive.addfile(member, io.BytesIO(data))
 
 
+def copy_image(image, target, change):
+    """`change` gets the new archive, its manifest and the image's configuration."""
+    with tarfile.open(image) as old, tarfile.open(target, "w") as new:
+        [manifest] = json.load(old.extractfile("manifest.json"))
+        configuration = json.load(old.extractfile(manifest["Config"]))
+        for name in manifest["Layers"]:
+            add_file(new, name, old.extractfile(name).read())
+        change(new, manifest, configuration)
+        add_file(new, "config.json", json.dumps(configuration).encode())
+        add_file(new, "manifest.json", json.dumps([manifest | {"Config": "config.json"}]).encode())
+    return target
+
+
+def with_variable(image, name, value, target):
+    return copy_image(image, target, lambda _, __, configuration: configuration["config"].setdefault("Env", []).append(f"{name}={value}"))
+
+
 def with_binary(image, binary, target):
     """Adds a layer with a dynamically linked binary and its libraries. The image gets the binary's version as its tag."""
     layer = io.BytesIO()
@@ -22,17 +39,12 @@ def with_binary(image, binary, target):
         add_file(archive, "usr/bin/selvage", Path(binary).read_bytes())
         for library in re.findall(r"=> (/\S+)", run("ldd", binary)):
             add_file(archive, library.lstrip("/"), Path(library).read_bytes())
-    with tarfile.open(image) as old, tarfile.open(target, "w") as new:
-        [manifest] = json.load(old.extractfile("manifest.json"))
-        configuration = json.load(old.extractfile(manifest["Config"]))
+
+    def add_layer(archive, manifest, configuration):
         configuration["rootfs"]["diff_ids"].append(f"sha256:{hashlib.sha256(layer.getvalue()).hexdigest()}")
         configuration.pop("history", None)
-        for name in manifest["Layers"]:
-            add_file(new, name, old.extractfile(name).read())
-        added = f"layer-{len(manifest['Layers'])}.tar"
-        add_file(new, added, layer.getvalue())
-        add_file(new, "config.json", json.dumps(configuration).encode())
-        add_file(new, "manifest.json", json.dumps([{
-            "Config": "config.json", "Layers": [*manifest["Layers"], added],
-            "RepoTags": [f"localhost/selvage:{run(binary, '--version')}"]}]).encode())
-    return target
+        manifest["Layers"].append(f"layer-{len(manifest['Layers'])}.tar")
+        manifest["RepoTags"] = [f"localhost/selvage:{run(binary, '--version')}"]
+        add_file(archive, manifest["Layers"][-1], layer.getvalue())
+
+    return copy_image(image, target, add_layer)

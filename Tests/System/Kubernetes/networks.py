@@ -6,7 +6,7 @@ from pathlib import Path
 
 from api import SERVER, path
 from cluster import CRASHES, Cluster
-from images import with_binary
+from images import with_binary, with_variable
 from testbed import (
     NODES,
     POD_NETWORKS,
@@ -22,6 +22,8 @@ from testbed import (
 CHART = ROOT / "Packaging/helm/selvage"
 IMAGE = ROOT / ".build/image/selvage.tar"
 SOCKET = "/run/selvage/selvage.sock"
+# Set in a guest, whose single CPU stalls nodes for longer than tunnel BFD would wait.
+BFD_INTERVAL = "SELVAGE_PROBE_MILLISECONDS"
 BALANCER_RANGES = ["192.0.2.100-192.0.2.110", "2001:db8::100-2001:db8::110"]
 
 
@@ -102,7 +104,10 @@ class Helm(WithSelvage):
 
     def install(self, binary, image=IMAGE, values=()):
         self.copy_binary(binary)
-        self.import_image(shutil.copy(image, self.work / "selvage.tar"))
+        if interval := os.environ.get(BFD_INTERVAL):
+            self.import_image(with_variable(image, BFD_INTERVAL, interval, self.work / "selvage.tar"))
+        else:
+            self.import_image(shutil.copy(image, self.work / "selvage.tar"))
         self.helm_install(*values)
 
     def helm_install(self, *values, chart=CHART, waits=True):

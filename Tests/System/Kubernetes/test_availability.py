@@ -25,14 +25,11 @@ def node_process(k, node):
     return None
 
 
-def test_crashes_restart_the_node_inside_its_pod(k):
-    def restarts():
-        return [pod["status"]["containerStatuses"][0]["restartCount"] for pod in k.testbed.selvage_pods()]
-
-    settle(k)
-    (a, d), before, gaps = k.pods("ad"), restarts(), []
+def crash_gaps(k, count):
+    """Kills n3's node again and again. Returns the seconds until its pod has traffic again."""
+    (a, d), gaps = k.pods("ad"), []
     expect("pods reach each other", probes([a], [d], 80, [d]))
-    for _ in range(5):
+    for _ in range(count):
         crashed, start = node_process(k, "n3"), time.monotonic()
         os.kill(crashed, signal.SIGKILL)
         until(lambda crashed=crashed: node_process(k, "n3") not in (None, crashed), "a new node process", 10)
@@ -40,6 +37,15 @@ def test_crashes_restart_the_node_inside_its_pod(k):
             until(lambda flow=flow: ask(flow).server, "traffic", 30)
         gaps.append(round(time.monotonic() - start, 1))
         until(lambda: k.testbed.selvage.status("n3").get("leader"), "the node's return")
+    return gaps
+
+
+def test_crashes_restart_the_node_inside_its_pod(k):
+    def restarts():
+        return [pod["status"]["containerStatuses"][0]["restartCount"] for pod in k.testbed.selvage_pods()]
+
+    settle(k)
+    before, gaps = restarts(), crash_gaps(k, 5)
     print("seconds without traffic:", gaps)
     assert max(gaps) < timing.bound(2, 20)
     settle(k)

@@ -10,7 +10,8 @@ spec:
   selector:
     matchLabels: { app.kubernetes.io/name: selvage }
   # The new pod takes over from the old one, which stays until the new pod has been ready for this long.
-  minReadySeconds: 5
+  # Kubernetes can miss the end of this time when several nodes update at once, and then stalls. A cleanup can't be undone anyway.
+  minReadySeconds: {{ ternary 0 5 .Values.cleanup }}
   updateStrategy:
     type: RollingUpdate
     rollingUpdate:

@@ -28,11 +28,9 @@ extension Simulator {
     /// - Returns: the server and that tuple if the server is local.
     package mutating func requestServerReservation() -> (server: PortIndex, tuple: ConnectionTuple)? {
         let isPlain = isPlainFragmentedRequest
-        guard scope.hasRecords, let delivery = isPlain ? soleDelivery : reservedDelivery, !delivery.key.hasVLAN,
+        guard scope.hasRecords, let delivery = isPlain ? soleDelivery : deliveryReservedAtServer, !delivery.key.hasVLAN,
             zoneObstacle(at: delivery.port) == nil
         else { return nil }
-        // The client's reservation holds the translated tuple, too.
-        if !isPlain, delivery.port.value == ingressPort { return nil }
         guard case .remote(let host, let key) = verdict.outputs[0].destination else {
             return (delivery.port, delivery.key.tuple)
         }

@@ -289,7 +289,7 @@ extension Simulator {
     @inline(never)
     private mutating func reserveAtServer() {
         guard scope.hasRecords, original.isTrackable, verdict.packets.isEmpty, verdict.fragmentSize == 0,
-            let delivery = reservedDelivery, !delivery.key.hasVLAN, zoneObstacle(at: delivery.port) == nil
+            let delivery = deliveryReservedAtServer, !delivery.key.hasVLAN, zoneObstacle(at: delivery.port) == nil
         else { return }
         var tracking = Tracking()
         addArrival(.reserved, delivery, &tracking)
@@ -303,6 +303,14 @@ extension Simulator {
             guard !verdict.translations.isEmpty, verdict.translations.allSatisfy({ !$0.isReturn && $0.keepsSource })
             else { return nil }
             return soleDelivery
+        }
+    }
+
+    /// The same, unless the server is at the client's port. There the client's reservation has the translated tuple already.
+    var deliveryReservedAtServer: Delivery? {
+        mutating get {
+            guard let delivery = reservedDelivery, delivery.port.value != ingressPort else { return nil }
+            return delivery
         }
     }
 
