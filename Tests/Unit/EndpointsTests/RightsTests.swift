@@ -38,6 +38,7 @@ import Topology
         ("ports/acme/web/vm2", #"{"owner": "incus", "guest": {"id": "other", "host": "h1"}}"#, false),
         ("ports/acme/web/vm2", #"{"keep": 5}"#, false),
         ("ports/acme/web/vm2", #"{"hostRoutes": ["10.96.0.0/12"]}"#, false),
+        ("ports/acme/web/vm2", #"{"scheduledOn": "h1"}"#, false),
         ("ports/acme/web/vm2", #"{"next": {"host": "veiled-host", "interface": "a2"}}"#, false),
         ("ports/acme/web/vm2", #"{"published": [{"protocol": "tcp", "port": 22, "target": 22}]}"#, false),
         ("ports/acme/web/vm3", #"{"services": null}"#, false),

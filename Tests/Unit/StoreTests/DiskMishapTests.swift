@@ -30,7 +30,12 @@ import Topology
             }
             return missing <= 0
         }
-        try await cluster.wait("a short log") { try await cluster[count].status().first > 1 }
+        try await cluster.wait("a short log") {
+            if try await cluster[count].status().first > 1 { return true }
+            // A follower that hasn't written its log by a checkpoint compacts it only at the next.
+            _ = try await leader.submit([bridge("b")])
+            return false
+        }
         return cluster
     }
 
