@@ -491,7 +491,7 @@ def guest(options, part, seconds):
     uml = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../System/Kernel/uml")
     command = [uml, "-t", str(seconds), sys.executable, os.path.abspath(__file__), options.selvage, options.tool, "--lane", "kernel",
                "--only", part, "--output", "/dev/null", "--seconds", str(options.seconds), "--runs", str(options.runs), "--before", options.before]
-    if part in ("kernel-balancing", "kernel-uplinks", "kernel-throughput"):
+    if part in ("kernel-balancing", "kernel-uplinks", "kernel-throughput", "kernel-kubernetes"):
         command = ["timeout", str(seconds), os.path.join(os.path.dirname(uml), "../Guests/run.sh"), options.selvage, "bench", part, options.tool, options.before]
     process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, errors="replace")
     failures = len(harness.FAILURES)
@@ -518,12 +518,19 @@ def kubernetes(options, work):
     done.check_returncode()
 
 
+def kernel_kubernetes(options, work):
+    script = os.path.join(os.path.dirname(os.path.abspath(__file__)), "cluster_ip.py")
+    subprocess.run(["unshare", "--net", "--mount", "--pid", "--kill-child", "--mount-proc", sys.executable, "-B", script,
+                    options.selvage, options.tool, work], env=dict(os.environ, DATAPATH="kernel", SLOWNESS="2"), check=True)
+
+
 # In the order in which they run. Those of the kernel lane run in a guest each, for so many seconds at most.
 PARTS = {"simulate": simulate, "state": state, "userspace": userspace, "hosts": hosts, "connections": connections, "encrypted": encrypted,
          "outside": outside, "agreement": agreement, "convergence": convergence, "migration": migration, "capacity": capacity,
          "reach": reach, "kubernetes": kubernetes}
 KERNEL_PARTS = {"kernel": (kernel, 600), "kernel-hosts": (kernel_hosts, 600), "kernel-connections": (kernel_connections, 600),
-                "kernel-balancing": (kernel_balancing, 2400), "kernel-uplinks": (uplinks, 1200), "kernel-throughput": (throughput, 2400)}
+                "kernel-balancing": (kernel_balancing, 2400), "kernel-uplinks": (uplinks, 1200), "kernel-throughput": (throughput, 2400),
+                "kernel-kubernetes": (kernel_kubernetes, 2400)}
 
 
 def main():

@@ -7,15 +7,14 @@ import re
 import shutil
 from functools import partial
 from pathlib import Path
-from statistics import median
 
 from connections import CLIENT, SERVER, VIRTUAL, Firewall, LinuxRouting, start
 from encrypted import WireGuard, configure
-from harness import attempt, inside, note, reaches, result, run, tcp, wait_for
+from harness import inside, note, reaches, run, wait_for
 from hosts import UNDERLAY, Selvage
+from turns import compare, compare_streams
 
 FLOATING = "10.0.8.2"
-TURNS = 3
 
 
 class TwoUplinks:
@@ -72,27 +71,6 @@ tenants:
 class OneMember(Firewall):
     """All streams of iperf3 must reach one server."""
     MANIFEST = Firewall.MANIFEST.replace("{{ address: 10.0.9.2 }}, ", "").replace("8200-8299", "5201").replace(VIRTUAL, FLOATING)
-
-
-def compare(name, unit, turns):
-    """`turns` maps each system's name to a function of the turn. Ours is first, and the first turn only warms up."""
-    with attempt(name):
-        rows = [[take(turn) for take in turns.values()] for turn in range(1 + TURNS)][1:]
-        ours, *peers = zip(turns, map(median, zip(*rows, strict=True)), strict=True)
-        ratios = [round(row[0] / row[1], 3) for row in rows]
-        result(f"kernel.icount.{name}", ours[1], unit, others=peers, lowest_ratio=min(ratios), highest_ratio=max(ratios))
-
-
-def compare_streams(name, paths, mtu=1450, counts=(1, 8)):
-    """Each path is a client, a server and the server's address."""
-    def stream(path, count, _):
-        return tcp(*path, 1, count)
-
-    for client, server, _ in paths.values():
-        for machine in client, server:
-            run("ip", "-n", machine, "link", "set", "eth0", "mtu", str(mtu))
-    for count in counts:
-        compare(f"tcp.{name}.{count}", "Gbit/s", {system: partial(stream, path, count) for system, path in paths.items()})
 
 
 def uplinks(options, work):

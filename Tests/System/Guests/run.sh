@@ -22,6 +22,7 @@ install -D -t "$work/root/opt/lab" ../Lab/{lib,eventually,verdicts,tracking}.sh 
 install -D -t "$work/root/opt/cluster" ../Cluster/*.py
 install -D -t "$work/root/opt/tests/kubernetes" ../Kubernetes/*.py
 install -D -t "$work/root/opt/bench" ../../Bench/*.py
+install -d "$work/root/opt/System" && ln -s ../cluster "$work/root/opt/System/Cluster" && ln -s ../tests/kubernetes "$work/root/opt/System/Kubernetes"
 tar -cf "$work/cargo" -C "$work/root" . || exit
 if [ "$parts" = encryption ]; then
     REBOOT=reset ./boot "$image" "$work/cargo" 2 /usr/bin/python3 -B ../Encryption/encryption.py "$binary" "${@:3}"

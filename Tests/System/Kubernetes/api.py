@@ -1,6 +1,7 @@
 """A small Kubernetes client. Starting kubectl costs as much CPU time as a hundred requests."""
 import http.client
 import json
+import os
 import select
 import ssl
 import threading
@@ -8,7 +9,8 @@ from urllib.parse import urlencode
 
 from cluster import Refused
 
-SERVER = "192.0.2.1:6443"
+SERVER_ADDRESS = os.environ.get("CONTROL_PLANE", "192.0.2.1")
+SERVER = f"{SERVER_ADDRESS}:6443"
 GROUPS = {
     "apps": ["daemonsets", "deployments", "replicasets"],
     "batch": ["jobs"],

@@ -1,6 +1,5 @@
 """The chart is no less available than Kubernetes itself."""
 import os
-import shutil
 import signal
 import time
 from pathlib import Path
@@ -89,17 +88,12 @@ def test_a_pod_is_ready_after_a_boot_without_quorum(k):
     settle(k)
 
 
-def restart_etcd(k, action):
+def restart_etcd(k, script):
     for program in "kube-apiserver", "etcd":
         k.testbed.stop("n1", program)
-    action(k.testbed.work / "etcd", k.testbed.work / "etcd-backup")
+    k.testbed.on_control_plane(script)
     k.testbed.start("n1", "etcd", "--data-dir", k.testbed.work / "etcd")
     k.testbed.start_api_server()
-
-
-def restore(data, backup):
-    shutil.rmtree(data / "member")
-    shutil.copytree(backup, data, dirs_exist_ok=True)
 
 
 def test_deleting_one_of_two_voters_restores_quorum(k):
@@ -107,13 +101,13 @@ def test_deleting_one_of_two_voters_restores_quorum(k):
     settle(k, ["n1", "n2"])
     before, former = members(k), cluster_info(k)["cluster"]
     a, d = k.pods("ad")
-    restart_etcd(k, shutil.copytree)
+    restart_etcd(k, "cp -a etcd etcd-backup")
     run("ip", "link", "set", "n2", "nomaster")
     k.api.delete("nodes", "n2")
     until(lambda: cluster_info(k)["cluster"] != former, "the recovery")
     recovered = cluster_info(k)["cluster"]
     expect("old and new pods work", probes([a, k.pod("n3")], [k.service([d])], 8000, [d]))
-    restart_etcd(k, restore)
+    restart_etcd(k, "rm -r etcd/member; cp -a etcd-backup/member etcd")
     # Like an operator after a restore, restart what has cached the lost revisions.
     for program in "kube-controller-manager", "kube-scheduler", "coredns":
         k.testbed.stop("n1", program)

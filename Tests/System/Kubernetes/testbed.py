@@ -1,7 +1,8 @@
 """A real Kubernetes cluster of three nodes, inside the namespaces of `isolate`. networks.py adds its network.
 
-The nodes n1 to n3 are 192.0.2.1 to 3 and 2001:db8::1 to 3. n1 also runs the control plane and CoreDNS. The tests run on the
-nodes' router, which also plays the Internet, and leads nowhere else. All state is in files, so any process can take over.
+The nodes n1 to n3 are 192.0.2.1 to 3 and 2001:db8::1 to 3. n1 also runs CoreDNS and, unless outside.py does, the control
+plane. The tests run on the nodes' router, which also plays the Internet, and leads nowhere else. All state is in files, so any
+process can take over.
 """
 import contextlib
 import functools
@@ -15,7 +16,8 @@ import sys
 import time
 from pathlib import Path
 
-from api import API, SERVER, is_ready
+import outside
+from api import API, SERVER, SERVER_ADDRESS, is_ready
 from cluster import Refused, wait_for
 
 HERE = Path(__file__).resolve().parent
@@ -24,6 +26,7 @@ NODES = ("n1", "n2", "n3")
 POD_NETWORKS = ["10.244.0.0/16", "fd00:244::/64"]
 SERVICE_NETWORKS = ["10.96.0.0/16", "fd00:96::/112"]
 DNS = "10.96.0.10"
+CONTROL_PLANE = ("kube-apiserver", "etcd", "kube-controller-manager", "kube-scheduler")
 
 
 def node_addresses(node):
@@ -83,6 +86,10 @@ class Testbed:
         run(HERE / "configure")
         (self.work / "mode").write_text(self.mode)
         self.kubeconfig.write_text(self.kubeconfig_with(self.api.token))
+        if outside.IS_OUTSIDE:
+            outside.request("reset")
+            for name in "key", "crt", "tokens", "kubeconfig":
+                outside.request("write", name, self.relative((self.work / name).read_text()))
         self.boot()
         ports = [{"name": protocol.lower(), "port": 53, "protocol": protocol} for protocol in ("TCP", "UDP")]
         metadata = {"name": "kube-dns", "labels": {"kubernetes.io/service-name": "kube-dns"}}
@@ -135,13 +142,29 @@ class Testbed:
         variables = [f"{key}={value}" for key, value in environment.items()]
         return run("sh", "-c", 'setsid env --default-signal "$@" >>"$0" 2>&1 & echo $!', log, *variables, *command)
 
+    def relative(self, text):
+        return str(text).replace(f"{self.work}/", "")
+
+    def on_control_plane(self, script):
+        """Runs a shell script in the directory that has etcd's data."""
+        if outside.IS_OUTSIDE:
+            outside.request("run", "sh", "-ec", script)
+        else:
+            run("env", "-C", self.work, "sh", "-ec", script)
+
     def start(self, node, program, *arguments):
+        if outside.IS_OUTSIDE and program in CONTROL_PLANE:
+            outside.request("start", program, *map(self.relative, arguments))
+            return
         # Fewer garbage collections save CPU time. kube-proxy keeps its default, because the bench measures its memory.
         tuning = {} if program == "kube-proxy" else {"GOGC": 300}
         pid = self.spawn(node, program, ["on", node, program, *arguments], **tuning)
         self.file(node, f"/run/testbed-{program}.pid").write_text(pid)
 
     def stop(self, node, program):
+        if outside.IS_OUTSIDE and program in CONTROL_PLANE:
+            outside.request("stop", program)
+            return
         pid = self.pid(node, program)
         with contextlib.suppress(ProcessLookupError):
             os.kill(pid, signal.SIGKILL)
@@ -153,7 +176,7 @@ class Testbed:
     def start_api_server(self):
         key = self.work / "key"
         self.start(
-            "n1", "kube-apiserver", "--etcd-servers=http://127.0.0.1:2379", "--advertise-address=192.0.2.1", "--allow-privileged",
+            "n1", "kube-apiserver", "--etcd-servers=http://127.0.0.1:2379", f"--advertise-address={SERVER_ADDRESS}", "--allow-privileged",
             f"--token-auth-file={self.work}/tokens", f"--tls-cert-file={self.work}/crt", f"--tls-private-key-file={key}",
             f"--service-account-key-file={key}", f"--service-account-signing-key-file={key}", "--service-account-issuer=test",
             "--authorization-mode=RBAC", f"--service-cluster-ip-range={','.join(SERVICE_NETWORKS)}",
@@ -170,7 +193,7 @@ class Testbed:
     def start_controllers(self):
         common = [f"--kubeconfig={self.kubeconfig}", "--leader-elect=false", "--secure-port=0", "--kube-api-qps=200"]
         self.start("n1", "kube-controller-manager", *common, f"--root-ca-file={self.work}/crt",
-                   f"--service-account-private-key-file={self.work}/key", "--flex-volume-plugin-dir=/var/lib/volumes")
+                   f"--service-account-private-key-file={self.work}/key", f"--flex-volume-plugin-dir={self.work}/volumes")
         self.start("n1", "kube-scheduler", *common)
         self.start("n1", "coredns", "-conf", self.work / "Corefile")
 
@@ -212,6 +235,8 @@ class Testbed:
             wait_for(lambda group=group: "populated 0" in (group / "cgroup.events").read_text(), 60, f"the end of {node}")
             run("find", group, "-depth", "-type", "d", "-delete")
             (self.work / node / "pid").unlink()
+        for program in CONTROL_PLANE if outside.IS_OUTSIDE and "n1" in nodes else ():
+            self.stop("n1", program)
         self.api.connection.close()
 
     def wipe(self, node):

@@ -63,10 +63,18 @@ spec:
           resources: {{ toJson .Values.resources }}
           terminationMessagePolicy: FallbackToLogsOnError
           # There is no liveness probe: the container's init process restarts a node that crashes or is stuck.
-          readinessProbe:
+          # Each probe starts the container runtime's CLI, which is costly on a small host. So probes are frequent
+          # only until the first success. The startup probe never gives up, because a restart wouldn't help.
+          startupProbe:
             exec: { command: [test, -e, /run/ready] }
             periodSeconds: 5
             timeoutSeconds: 5
+            failureThreshold: 1000000
+          readinessProbe:
+            exec: { command: [test, -e, /run/ready] }
+            periodSeconds: 20
+            timeoutSeconds: 10
+            failureThreshold: 2
           volumeMounts:
             - { name: run, mountPath: /run }
             - { name: tmp, mountPath: /tmp }
