@@ -15,7 +15,8 @@ def expect_spread(what, batch):
     missing = {(probe, place.name) for probe in batch for place in probe.wanted}
 
     def is_complete():
-        rest = [probe for probe, _ in missing] * 4
+        # One after the other: two clients that alternate would each get one of two endpoints from a round robin.
+        rest = [probe for probe, _ in missing for _ in range(4)]
         missing.difference_update((probe, reply.server) for probe, reply in zip(rest, send_all(rest, 2)))
         return not missing
     try:
