@@ -66,7 +66,7 @@ class Cloud:
             host.run(f"""cp {prefix}/etc/neutron/api-paste.ini /etc/neutron; mkdir /srv/driver
                 cp -r /usr/lib/python3/dist-packages/networking_selvage* /srv/driver; systemctl set-environment PYTHONPATH=/srv/driver""")
         host.run("cat >/etc/neutron/neutron.conf; : >/etc/neutron/plugins/ml2/ml2_conf.ini", f"""{documented("how-to/neutron.md", "ini").replace("KEY", key)}
-{documented("how-to/nova.md", "ini") if tells_nova else ""}
+{documented("how-to/neutron.md", "ini", "metadata_url") if tells_nova else ""}
 sync_interval = 10
 [DEFAULT]
 transport_url = fake://

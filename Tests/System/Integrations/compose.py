@@ -21,7 +21,7 @@ from rack import (
 prepare("trixie")
 n1, n2, outside = boot("trixie", 3)
 hosts = [n1, n2]
-MANIFEST, FILE = (text for language, text in servers.blocks(servers.page("docs/how-to/compose.md")) if language == "yaml")
+MANIFEST, FILE = (text for language, text in servers.blocks(servers.page("docs/how-to/containers.md").split("## Compose")[1]) if language == "yaml")
 IMAGE = """tar -C /srv/tiny -c . | {0} import -c 'CMD ["/bin/httpd", "-f", "-h", "/www"]' -c 'STOPSIGNAL KILL' - docker.io/library/nginx:alpine
     {0} tag docker.io/library/nginx:alpine docker.io/library/redis:alpine"""
 RUN = "docker run -d --network front"
@@ -39,7 +39,7 @@ def fetches(shell, *names):
 
 
 for runtime, program in ("docker", "docker compose"), ("podman", "podman-compose --in-pod false"):
-    networks = "\n".join(line for line in documented("how-to/compose.md", "sh").splitlines() if line.startswith(runtime))
+    networks = "\n".join(line for line in documented("how-to/containers.md", "sh", "shop/front").splitlines() if line.startswith(runtime))
     script = f"{IMAGE.format(runtime)}; {networks}"
     each(lambda host, script=script: host.run(script), hosts)
     compose = f"cd /srv/app; {program}"

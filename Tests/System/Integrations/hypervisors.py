@@ -39,7 +39,7 @@ each(lambda host: host.run(f"""/opt/tests/guest; cd /srv; cp guest/lease tiny
     tar -cf image.tar metadata.yaml rootfs; systemctl start incus.socket; incus storage create default dir
     incus profile device add default root disk path=/ pool=default; incus profile set default security.privileged=true
     incus image import image.tar --alias tiny
-    {documented("how-to/incus.md", "").splitlines()[0]}""", timeout=600), hosts)
+    {documented("how-to/host-bridges.md", "").splitlines()[0]}""", timeout=600), hosts)
 
 
 def fetches(host, instance, place):
@@ -70,7 +70,7 @@ until(lambda: fetches(n1, "c0", "c3.acme.internal"), "a new instance gets the na
 each(lambda host: host.run("incus list -f csv -c n | xargs incus delete -f"), hosts)
 until(lambda: not ports(n1, "incus"), "deleted instances lose their ports")
 
-n1.run("virsh define /dev/stdin; virsh start vm1", domain(1, interface=documented("how-to/libvirt.md", "xml")))
+n1.run("virsh define /dev/stdin; virsh start vm1", domain(1, interface=documented("how-to/host-bridges.md", "xml")))
 vm = wait_for(lambda: ports(n1, "libvirt").get("vm1"), 60, "the guest's port")
 check("libvirt: a guest with a plain bridge interface serves", wait_for(lambda: serves(n1, address(vm)), 300, "the boot"))
 n1.run(f"mkfifo /run/commands; systemd-run sh -c 'busybox nc {address(vm)} 23 <>/run/commands >/run/replies'")

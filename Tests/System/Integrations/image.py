@@ -33,7 +33,7 @@ n1.run("cat >/etc/containers/containers.conf", '[engine]\nruntime = "runc"\n[con
 n2.run("systemctl start docker")
 
 for host, runtime in (n1, "podman"), (n2, "docker"):
-    host.run(documented("how-to/container-image.md", "sh", "8080").replace("podman", runtime).replace("--rm", "--detach --name lab").replace("sudo ", ""))
+    host.run(documented("how-to/install.md", "sh", "8080").replace("podman", runtime).replace("--rm", "--detach --name lab").replace("sudo ", ""))
     log = wait_for(lambda host=host, runtime=runtime: host.run(f"{runtime} logs lab | grep -B 99 secret="), 120, "the console's address")
     url, secret = re.search(r"(http://\S+)#secret=(\w+)", log).groups()
     check(f"{runtime} runs a lab", "3 of 3 as expected" in log)
@@ -43,7 +43,7 @@ for host, runtime in (n1, "podman"), (n2, "docker"):
 image = n1.run("podman images -q")
 refused("a node names the mounts that it lacks", "-v /:/host:ro", 64, lambda: n1.run(f"podman run --rm --network host {image} node"))
 n1.run("nft 'table inet own { set blocked { type ipv4_addr; flags interval; elements = { 203.0.113.0/24 }; }; }'")
-n1.run(documented("how-to/container-image.md", "sh", "cluster init").replace("sudo ", ""))
+n1.run(documented("how-to/install.md", "sh", "cluster init").replace("sudo ", ""))
 n1.run(f"""{TINY}
     ip route add default via 192.0.2.2; cat >/run/peer.conf
     for end in tap0=10.0.1.11/24 up0=100.64.1.2/30; do
@@ -58,10 +58,10 @@ check("with the host's nft", n1.run("podman exec selvage nft --version") == n1.r
 check("its BIRD peers", wait_for(lambda: "established" in n1.run("podman exec selvage selvage bgp status"), 60, "a BGP session"))
 n1.run("podman restart selvage")
 check("it comes back after a restart", serves(n2, "192.0.2.1"))
-n1.run(documented("how-to/container-image.md", "sh", "dismantle").replace("sudo ", ""))
+n1.run(documented("how-to/install.md", "sh", "dismantle").replace("sudo ", ""))
 check("dismantle removes its links and rules", "sel" not in n1.run("ip -brief link; nft list tables"))
 
 n1.run("nft flush ruleset; rm /usr/sbin/nft")
-n1.run(documented("how-to/container-image.md", "sh", "cluster init").replace("sudo ", ""))
+n1.run(documented("how-to/install.md", "sh", "cluster init").replace("sudo ", ""))
 check("on a host without nft, the image's own works", serves(n2, "192.0.2.1"))
 finish()

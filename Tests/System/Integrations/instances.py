@@ -32,7 +32,7 @@ Driver.get_base_config = with_queues
 
 
 def start_nova():
-    manual = [text for language, text in servers.blocks(servers.page("docs/how-to/nova.md")) if language == "ini"][1]
+    manual = [text for language, text in servers.blocks(servers.page("docs/how-to/neutron.md")) if language == "ini"][2]
     n1.run("systemctl start rabbitmq-server; rabbitmqctl add_user nova nova; rabbitmqctl set_permissions nova '.*' '.*' '.*'", timeout=300)
     n1.run("mkdir -p /etc/placement; cat >/etc/placement/placement.conf; placement-manage db sync",
            f"[placement_database]\n{cloud.database('placement')}{COMMON}")

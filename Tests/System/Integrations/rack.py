@@ -155,7 +155,7 @@ def life(runtime, hosts):
 
 def domain(number, boots=True, interface=None):
     """The XML of libvirt's guest vmNUMBER, with the manual's interface. See `guest`."""
-    interface = interface or documented("how-to/libvirt.md", "xml", "midonet").replace("000000000001", f"{number:012}")
+    interface = interface or documented("how-to/host-bridges.md", "xml", "midonet").replace("000000000001", f"{number:012}")
     system = "<kernel>/srv/kernel</kernel><initrd>/srv/initrd</initrd><cmdline>console=ttyS0 mitigations=off</cmdline>" if boots else ""
     console = f'<serial type="file"><source path="/var/log/libvirt/vm{number}.console"/></serial>' if boots else ""
     return f"""<domain type="qemu"><name>vm{number}</name><memory unit="MiB">{128 if boots else 16}</memory>

@@ -23,7 +23,7 @@ files = [f"--bind-ro={provider}:/opt/plugins/{registry}/{folder}/{os.path.basena
 n1.run(f"{INSTALL} /opt/deb/selvage_*")
 found(hosts, network=OUTSIDE)
 n1.run(documented("how-to/openstack.md", "sh").partition("\nopenstack ")[0] + "\nexport -p | grep ' OS_' >/srv/openrc")
-n1.run("cat >/srv/main.tf", documented("how-to/terraform.md", "hcl"))
+n1.run("cat >/srv/main.tf", documented("how-to/openstack.md", "hcl"))
 
 
 def terraform(command):

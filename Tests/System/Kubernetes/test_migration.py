@@ -1,4 +1,4 @@
-"""The procedure of docs/how-to/kubernetes-migration.md, from the bridge plugin and kube-proxy, and back."""
+"""The procedure of docs/how-to/kubernetes-operation.md, from the bridge plugin and kube-proxy, and back."""
 import shutil
 
 from api import is_ready

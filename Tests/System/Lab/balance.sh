@@ -96,7 +96,7 @@ says "$work/server" ready || fail "no server"
 at shop/internet/client python3 "$here/echo.py" talk 203.0.113.10 9 >"$work/talk" 2>&1 &
 talk=$!
 says "$work/talk" connected || fail "it does not connect"
-# A killed node loses connections that it hasn't shared yet: see the limits in docs/concepts/connection-tracking.md.
+# A killed node loses connections that it hasn't shared yet: see the limits in docs/concepts/guarantees.md.
 eventually 10 prints 203.0.113.10:8080 "$selvage" state list --host h3 --lab $lab || fail "the connection isn't shared"
 second_cable shop/web/www1 h3 10.0.1.11/24 10.0.1.1
 quietly "$selvage" member shop/talk 10.0.1.11:8080 --state drain --wait --lab $lab || fail member
