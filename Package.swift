@@ -104,7 +104,7 @@ let systemLayer: [Target] = [
     library("CYAML", "yaml-0.1", from: ["libyaml-dev"]),
     target("System/Wire", []),
     target("System/Log", ["Wire", logging], compact),
-    target("System/Linux", ["CLinux", "Log"]),
+    target("System/Linux", ["CLinux", "Log", "Wire"]),
     target("System/Netlink", ["CLinux", "CNetlink", "Linux", "Wire"], compact),
     target("System/SQLite", ["CSQLite"]),
     target("System/TLS", ["COpenSSL", nioCore]),
@@ -162,7 +162,7 @@ let clusterLayer: [Target] = [
             nioPosix,
         ],
         compact),
-    target("Cluster/Controllers", ["Linux", "Log", "Store"], compact),
+    target("Cluster/Controllers", ["Linux", "Log", "Store", "Wire"], compact),
     target("Cluster/Diagnosis", ["Fields", "Wire"], small),
     target("Cluster/Answers", ["Fields", "Reachability", "Topology", "Wire"], small),
     target(
@@ -216,11 +216,10 @@ let integrationsLayer: [Target] = [
         ], small),
     target(
         "Integrations/Hypervisors", ["Client", "Fields", "HostStack", "Linux", "Machines", "Topology", "Wire"], small),
-    .target(name: "CPod", path: "Sources/Integrations/CPod", cSettings: strictC),
     target(
         "Integrations/KubernetesLifecycle",
         [
-            "Answers", "CLinux", "CPod", "Client", "Consensus", "Controllers", "Endpoints", "Fields", "Founding",
+            "Answers", "CLinux", "Client", "Consensus", "Controllers", "Endpoints", "Fields", "Founding",
             "Kubernetes", "KubernetesController", "Linux", "Log", "Machines", "Manifest", "Netlink", "Store", "TLS",
             "Topology", "Wire",
         ], small),
@@ -259,13 +258,13 @@ let programLayer: [Target] = [
             "Reachability", "Store", "TLS", "Topology", "Wire", argumentParser, nioCore, nioHTTP, nioPosix,
         ], small),
     .target(name: "CInstaller", path: "Sources/Program/CInstaller", cSettings: strictC),
-    target("Program/Installer", ["CInstaller", "Linux"], small),
+    target("Program/Installer", ["CInstaller", "Linux", "Wire"], small),
     .executableTarget(
         name: "selvage",
         dependencies: [
             "Answers", "Command", "Datapath", "Docker", "Founding", "Gateway", "Installer", "Linux", "Log", "Manifest",
             "Node",
-            "KubernetesLifecycle", "Runtimes", "Store", argumentParser,
+            "KubernetesLifecycle", "Runtimes", "Store", "Wire", argumentParser,
         ],
         path: "Sources/Program/selvage", swiftSettings: small, linkerSettings: alone + crashReports),
 ]
@@ -291,8 +290,9 @@ let unitTests: [Target] = [
     tests(
         "Endpoints",
         [
-            "API", "Answers", "Consensus", "Editing", "Fabric", "Fields", "HTTP", "Linux", "Machines", "Manifest",
-            "Neutron", "OpenStack", "ReplicaSupport", "Simulation", "Store", "TLS", "Topology", "Wire", nioCore,
+            "API", "Answers", "Consensus", "Editing", "Fabric", "Fields", "HTTP", "Hypervisors", "Linux", "Machines",
+            "Manifest", "Neutron", "OpenStack", "Reachability", "ReplicaSupport", "Simulation", "Store", "TLS",
+            "Topology", "Wire", nioCore,
             nioHTTP,
         ]),
     tests("FlowState", ["CLinux", "FlowTables", "Gossip", "Linux", "Log", "SQLite", "TLS", "Topology", "Wire"]),
@@ -350,7 +350,7 @@ let testTools: [Target] = [
         name: "selvage-sim",
         dependencies: [
             "ClusterSimulation", "Consensus", "Encryption", "Fabric", "Fields", "FlowState", "FlowTables", "Linux",
-            "Manifest", "Reachability", "Simulation", "TestSupport", "Topology", "Wire", argumentParser,
+            "Machines", "Manifest", "Reachability", "Simulation", "TestSupport", "Topology", "Wire", argumentParser,
         ],
         path: "Tests/Simulation/SimCommand", swiftSettings: strict, linkerSettings: alone + fullFoundation),
     .target(name: "CCount", path: "Tests/Bench/CCount", cSettings: strictC),

@@ -30,7 +30,7 @@ struct ChangeEndpoints {
         Endpoint(
             method: .post, path: "/v1/transactions", id: "transact", tag: "changes",
             summary: "Change several objects atomically.", access: .known,
-            parameters: [.force, .wait, .waitSeconds],
+            parameters: [.force, .allowDisconnect, .wait, .waitSeconds],
             body: .init(type: "application/json", schema: Schemas.transaction),
             answers: [.init(status: 200, text: "Committed.", schema: Schemas.change)],
             problems: [404, 409, 422, 503]
@@ -56,12 +56,15 @@ struct ChangeEndpoints {
                             "add \(key.kind.identifier): {...} beside kind, name and action")
                     }
                 }
+                return try ChangeAnswer(&draft)
             }
             let isOfZones = try (call.json["operations"]?.items ?? []).contains {
                 try Self.key($0).kind == TunnelZone.kind
             }
-            let waited = try await node.wait(for: written.revision, ifWantedBy: call, isOfZones: isOfZones)
-            return try .json(ChangeAnswer(revision: written.revision, wait: waited))
+            var answer = written.result
+            answer.revision = written.revision
+            answer.wait = try await node.wait(for: written.revision, ifWantedBy: call, isOfZones: isOfZones)
+            return try .json(answer)
         }
     }
 
@@ -74,9 +77,9 @@ struct ChangeEndpoints {
             parameters: [
                 .dryRun,
                 .query("dry-run", .boolean, "Alias of `dryRun`."),
-                .confirm,
+                .enforce, .impact, .confirm,
                 .query("merge", .boolean, "Add the manifest to the existing objects, and remove nothing."),
-                .query("allowDisconnect", .boolean, "Delete ports that are in use, even in a protected tenant."),
+                .allowDisconnect,
                 .query(
                     "base", .string(),
                     "`Selvage-Base` of the export that was edited, or `new`. Fails if the tenant has changed since."),
@@ -88,8 +91,12 @@ struct ChangeEndpoints {
             ], body: .init(type: "application/yaml", schema: .string()),
             answers: [.init(status: 200, text: "The planned or applied changes.", schema: Schemas.plan)],
             problems: [409, 422, 503]
-        ) { [node] call in
-            // Refuse viewers before parsing the manifest. A lab's manifest concerns all tenants.
+        ) { [node] request in
+            var call = request
+            // A merge would tell a viewer whether it has guessed a secret.
+            call.isPreviewByViewer =
+                try call.caller.role == .viewer && call.isDryRun && !call.flag("merge") && !call.flag("lab")
+            // Refuse other viewers before parsing the manifest. A lab's manifest concerns all tenants.
             if try call.caller.role == .viewer || call.flag("lab") { try call.mayWrite(nil) }
             let text = ManifestFile.text(of: call.body.bytes)
             let keep = try call.flag("keep")
@@ -98,9 +105,10 @@ struct ChangeEndpoints {
                 throw APIError.badRequest("merge can't be combined with lab or base")
             }
             let answer = try await PlanAnswer(for: call, on: node, impact: isLab ? .never : .inDryRun) { draft in
-                draft.honorsProtection = try !isLab && !call.flag("allowDisconnect")
+                draft.honorsProtection = !isLab
                 if merges { return try ChangeEndpoints.merge(text, call, &draft) }
-                let (plan, note) = try ChangeEndpoints.plan(text, call, draft.state, keep)
+                var (plan, note) = try ChangeEndpoints.plan(text, call, draft.state, keep)
+                if call.isPreviewByViewer { plan.ignoreSecrets(in: draft.topology) }
                 draft.isValidated = !keep
                 for item in plan.items {
                     if let object = item.object { draft.put(object) } else { draft.delete(item.key) }
@@ -124,8 +132,11 @@ struct ChangeEndpoints {
     private static func refuseTooManyObjects(in root: Value, by tenant: String, _ topology: Topology) throws(APIError) {
         guard let limit = topology.limit(.objectsPerChange, of: tenant) else { return }
         let sections = (root["tenants"]?.members ?? []).flatMap(\.value.members)
-        let objects = sections.flatMap(\.value.members).filter(\.value.isObject)
-        let count = objects.reduce(0) { $0 + 1 + ($1.value["ports"]?.members.count ?? 0) }
+        let objects = sections.filter { $0.key != "limits" && $0.key != "lifetimes" }.flatMap(\.value.members)
+        // Ports and port groups may be written as lists, whose items may be maps again.
+        func size(_ section: Value?) -> Int { section?.items.reduce(0) { $0 + max(1, $1.members.count) } ?? 0 }
+        let listed = sections.filter { $0.key == PortGroup.kind.section }.reduce(0) { $0 + $1.value.items.count }
+        let count = objects.reduce(listed) { $0 + 1 + size($1.value["ports"]) }
         guard count > limit, case let new = count - topology.keys.count(where: { $0.tenant == tenant }), new > limit
         else { return }
         throw .overLimit(.objectsPerChange, of: tenant, new, limit, "split the change")
@@ -227,6 +238,7 @@ struct ChangeEndpoints {
             parameters: [
                 .query("tenant", .string(), "Only this tenant's devices."),
                 .query("managed", .boolean, "Include ports with an owner, as ordinary ports."), .stale,
+                .query("format", .string(values: ["yaml", "json"]), "Default: `yaml`."),
                 .query(
                     "kind", .string(values: ObjectKind.editable.map(\.name)),
                     "With `name`: only the keys of one object, as `/v1/edits` sees them."),
@@ -255,11 +267,14 @@ struct ChangeEndpoints {
                 ? ManifestWriter.write(state.topology, tenant: tenant, hidesSecrets: hidesSecrets, readableIn: 9)
                 : ManifestWriter.write(
                     state.topology, tenant: tenant, hidesSecrets: hidesSecrets, includesManaged: includesManaged)
+            let headers =
+                [("Selvage-Revision", "\(state.topology.revision)")]
+                + (tenant.map { [("Selvage-Base", ExportBase.name(of: text, tenant: $0))] } ?? [])
+            if call.query["format"] == "json" {
+                return .json(try YAMLReader.parse(text, file: "export", isBounded: false), headers: headers)
+            }
             return Reply(
-                status: 200, type: "application/yaml",
-                headers: [("Selvage-Revision", "\(state.topology.revision)")]
-                    + (tenant.map { [("Selvage-Base", ExportBase.name(of: text, tenant: $0))] } ?? []),
-                body: .bytes(ByteBuffer(string: text)))
+                status: 200, type: "application/yaml", headers: headers, body: .bytes(ByteBuffer(string: text)))
         }
     }
 }

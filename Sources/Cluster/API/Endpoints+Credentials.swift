@@ -112,10 +112,12 @@ struct CredentialEndpoints {
     // MARK: - Keys
 
     private static func answer(_ key: AccessKey, _ text: String? = nil) -> KeyAnswer {
-        KeyAnswer(
+        var answer = KeyAnswer(
             name: key.name, role: key.role.description, created: rfc3339(key.created), createdBy: key.createdBy,
             lastUsed: key.lastUsed.map(rfc3339),
             expires: key.expires == 0 ? nil : rfc3339(key.expires), key: text)
+        if key.expires > 0 { answer.days = Int(max(1, (key.expires - key.created) / 86_400)) }
+        return answer
     }
 
     private var keys: Endpoint {

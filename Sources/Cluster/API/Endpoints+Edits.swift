@@ -19,7 +19,7 @@ extension ChangeEndpoints {
         return Endpoint(
             method: .post, path: "/v1/edits", id: "edit", tag: "changes",
             summary: "Create, change or rename objects, or add to and remove from their lists.", access: .known,
-            parameters: [.dryRun, .confirm, .force, .wait, .waitSeconds],
+            parameters: [.dryRun, .enforce, .impact, .confirm, .force, .allowDisconnect, .wait, .waitSeconds],
             body: .init(type: "application/json", schema: .named("Edits", [list])),
             answers: [.init(status: 200, text: "The planned or applied changes.", schema: Schemas.plan)],
             problems: [404, 409, 422, 503], effort: .long
@@ -93,11 +93,13 @@ extension ChangeEndpoints {
             return item
         }
         let tenants = Set(changes.compactMap(\.key.tenant))
-        let (old, created) = (before.warnings(of: tenants), tenants.subtracting(before.tenants))
+        let created = tenants.subtracting(before.tenants)
+        var warnings = changes.contains(where: \.affectsPackets) ? after.warnings(of: tenants) : []
+        if !warnings.isEmpty { warnings.removeAll(where: before.warnings(of: tenants).contains) }
         let notes =
             created.sorted().map { "tenant \($0) is new" } + editor.notes
             + tunnelNotes(changes, after, call, draft.state)
-            + after.warnings(of: tenants).filter { !old.contains($0) }
+            + warnings
         return (items, notes.isEmpty ? nil : notes.joined(separator: "\n"))
     }
 }

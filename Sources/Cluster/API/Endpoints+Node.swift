@@ -160,10 +160,10 @@ struct NodeEndpoints {
                 return try await Questions.trace.ask(
                     node,
                     [
-                        "port": port, "packet": packet,
+                        "port": port, "packet": packet, "viewer": call.caller.tenant ?? TraceAnswer.operatorViewer,
                         "flow": call.caller.role == .operator ? call.query["flow"] ?? "" : "false",
                     ], host: host
-                ).limited(to: call.caller.tenant).explained(in: topology)
+                ).limited(to: call.caller.tenant)  // A node of 0.5.0 ignores the viewer.
             }
             let host = call.caller.tenant == nil ? call.query["host"] : nil
             func owner(of address: IPAddress) -> String? {

@@ -71,16 +71,22 @@ enum OpenAPI {
             ]
         }
         if !parameters.isEmpty { operation["parameters"] = .array(parameters) }
+        // Client generators know no YAML, but JSON is YAML too.
+        func content(_ type: String, _ schema: Value) -> Value {
+            var all: Value = [type: ["schema": schema]]
+            if type == "application/yaml" { all["application/json"] = ["schema": ["type": "object"]] }
+            return all
+        }
         if let body = endpoint.body {
             operation["requestBody"] = [
-                "required": true, "content": .object([body.type: ["schema": body.schema.json(&named)]]),
+                "required": true, "content": content(body.type, body.schema.json(&named)),
             ]
         }
         var responses: [String: Value] = [:]
         for answer in endpoint.answers {
             var response: [String: Value] = ["description": .string(answer.text)]
             if let schema = answer.schema {
-                response["content"] = .object([answer.type: ["schema": schema.json(&named)]])
+                response["content"] = content(answer.type, schema.json(&named))
             }
             responses["\(answer.status)"] = .object(response)
         }

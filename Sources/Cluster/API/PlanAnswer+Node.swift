@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 import Answers
 import Endpoints
+import Fields
+import Machines
 import Reachability
 import Store
 import Topology
@@ -13,12 +15,13 @@ extension PlanAnswer {
 
     /// Makes a change, or tries it if the call is a dry run.
     init(
-        for call: Call, on node: any ReplicatedNode, impact report: ImpactReport = .inDryRun,
+        for call: Call, on node: any ReplicatedNode, impact usualReport: ImpactReport = .inDryRun,
         _ plan: (inout Draft) throws -> (items: [Item], note: String?)
     )
         async throws
     {
-        let isDryRun = try call.flag("dryRun") || call.flag("dry-run")
+        let isDryRun = try call.isDryRun
+        let report = call.query[Endpoint.Parameter.impact.name] == "false" ? .never : usualReport
         var breaches: [Breach] = []
         var tried: (keys: [ObjectKey], before: Topology, after: Topology)?
         var expecting: (tenants: [String], after: Topology)?
@@ -28,18 +31,19 @@ extension PlanAnswer {
         }
         let written = try await node.write(for: call, from: .confirmed) { draft in
             draft.isDryRun = isDryRun
-            let planned = try plan(&draft)
+            var planned = try plan(&draft)
+            try Self.complete(&planned, &draft)
             if let trial, !planned.items.isEmpty { draft.add(.beginTrial(trial)) }
-            lost = (draft.disconnectedPorts, draft.honorsProtection && !draft.protectedPorts().isEmpty)
+            lost = (draft.disconnectedPorts, call.honorsProtection && !draft.protectedPorts().isEmpty)
             if report == .always {
-                tried = (Array(draft.changed.keys), draft.topology, draft.applied(to: draft.topology))
+                tried = (draft.keysAffectingPackets, draft.topology, draft.applied(to: draft.topology))
             }
             return planned
         } reviewed: { draft in
             breaches = draft.breaches
             expecting = draft.outcome.map { (draft.expectingTenants.sorted(), $0) }
             if isDryRun, report != .never {
-                tried = draft.outcome.map { (Array(draft.changed.keys), draft.topology, $0) }
+                tried = draft.outcome.map { (draft.keysAffectingPackets, draft.topology, $0) }
             }
         }
         self.init(
@@ -54,7 +58,9 @@ extension PlanAnswer {
                 ?? []
             if !warnings.isEmpty { note = ([note].compactMap(\.self) + warnings.prefix(10)).joined(separator: "\n") }
         }
-        if let tried, !items.isEmpty {
+        if let tried, !items.isEmpty, tried.keys.isEmpty {
+            impact = Impact()
+        } else if let tried, !items.isEmpty {
             do {
                 impact = try await node.search(for: call.caller) {
                     Impact(
@@ -77,4 +83,37 @@ extension PlanAnswer {
         // Even if the plan has no zone: the manifest may repeat a word that isn't in force yet.
         wait = try await node.wait(for: written.revision, ifWantedBy: call, isOfZones: call.caller.tenant == nil)
     }
+
+    /// Adds the changes that follow from declarations, and the warnings about the change as a whole.
+    private static func complete(_ planned: inout (items: [Item], note: String?), _ draft: inout Draft) throws {
+        let before = draft.changed
+        try draft.followDeclarations()
+        var warnings = draft.notes + draft.protectionWarnings
+        if draft.changed.count > before.count {
+            planned.items += draft.changed.keys.filter { before[$0] == nil }.sorted().map {
+                Item(ObjectChange(key: $0, before: draft.topology[$0], after: draft.changed[$0] ?? nil))
+            }.filter { !$0.changes.isEmpty }
+        }
+        if case let chains = draft.changed.keys.filter({ $0.kind == Chain.kind }), !chains.isEmpty {
+            let shadowed = draft.applied(to: draft.topology).shadowedRules(in: chains)
+            warnings += shadowed.prefix(20)
+            if shadowed.count > 20 { warnings.append("warning: \(shadowed.count - 20) more rules never match") }
+        }
+        if !warnings.isEmpty { planned.note = ([planned.note].compactMap(\.self) + warnings).joined(separator: "\n") }
+    }
+}
+
+extension Draft {
+    fileprivate var keysAffectingPackets: [ObjectKey] {
+        changed.filter { ObjectChange(key: $0.key, before: topology[$0.key], after: $0.value).affectsPackets }.map(
+            \.key)
+    }
+}
+
+extension Call {
+    var isDryRun: Bool { get throws { try flag("dryRun") || flag("dry-run") } }
+}
+
+extension Endpoint.Parameter {
+    static let impact = query("impact", .boolean, "`false` skips the list of connections that open and close.")
 }

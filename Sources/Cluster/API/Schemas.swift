@@ -162,6 +162,7 @@ extension Schemas {
             Property("createdBy", .string(), "The caller that created it; absent if it is older than version 0.4."),
             Property("lastUsed", time, "Its last use, accurate to ten minutes."),
             Property("expires", time, "Expiry; absent if it never expires."),
+            Property("days", .integer(), "The lifetime that it was created with."),
             Property("key", .string(), "Value for `Authorization: Bearer`. Shown only once."),
             Property("replaced", .boolean, "Whether a key of this name existed. Its secret is invalid now."),
         ])

@@ -22,6 +22,10 @@ package struct ChangeAnswer: Codable, Sendable {
     package var wait: WaitAnswer?
     /// The objects that a deletion with `cascade` took with it.
     package var dependents: [String]?
+    /// The ports in use that it disconnected.
+    package var disconnects: [String]?
+    /// Warnings, one on each line.
+    package var note: String?
 
     package init(revision: UInt64, wait: WaitAnswer?, dependents: [String]? = nil) {
         (self.revision, self.wait, self.dependents) = (revision, wait, dependents)

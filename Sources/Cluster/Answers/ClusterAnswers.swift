@@ -266,6 +266,8 @@ package struct KeyAnswer: Codable, Sendable {
     package var lastUsed: String?
     /// Expiry, RFC 3339. `nil`: never.
     package var expires: String?
+    /// The lifetime that it was created with.
+    package var days: Int?
     /// The value for `Authorization: Bearer`. Only in the response that creates the key.
     package var key: String?
     /// Whether a key of this name existed, whose secret is invalid now. Only in that response too.

@@ -28,6 +28,9 @@ package struct Sighting: Codable, Sendable {
         package var policies: [String]?
         /// The program that manages the rule.
         package var ruleOwner: String?
+        /// In the view `map`: the nodes that the two ports belong to, such as `group:shop/web`.
+        package var fromRole: String?
+        package var toRole: String?
 
         package init(
             host: String? = nil, from: String? = nil, to: String? = nil, source: String? = nil,

@@ -1,11 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
+import Topology
+import Wire
 
 /// Result of a simulated packet.
 package struct TraceAnswer: Codable, Sendable {
     /// The host that ran the simulation.
     package var host: String
     package var revision: UInt64
-    package var steps: [[String]]
+    package var steps: [TraceStep]
     /// `forward`, `drop: reason`, `answered`, `wait: ...`.
     package var verdict: String
     package var match: [[String]]
@@ -26,7 +28,7 @@ package struct TraceAnswer: Codable, Sendable {
     package var onward: String?
 
     package init(
-        host: String, revision: UInt64, steps: [[String]], verdict: String, match: [[String]], flow: String,
+        host: String, revision: UInt64, steps: [TraceStep], verdict: String, match: [[String]], flow: String,
         egress: [String], detours: [TraceDetour], denial: TraceDenial? = nil
     ) {
         self.host = host
@@ -52,4 +54,35 @@ package struct TraceDetour: Codable, Sendable {
         self.port = port
         self.frame = frame
     }
+}
+
+/// One decision about a traced packet. In JSON it is an array of its three texts.
+package struct TraceStep: Codable, Sendable, Equatable {
+    /// The kind of decision, such as `route` or `rule`.
+    package var stage: String
+    /// The port, device, rule list or host that made it.
+    package var object: String
+    package var text: String
+    // Only the node that ran the simulation has these: they aren't encoded.
+    package var rule: String?
+    package var server: IPAddress?
+    package var serverPort: UInt16?
+
+    package init(_ stage: String, _ object: String, _ text: String) {
+        self.stage = stage
+        self.object = object
+        self.text = text
+    }
+
+    package init(from decoder: any Decoder) throws {
+        var texts = try decoder.unkeyedContainer()
+        self.init(try texts.decode(String.self), try texts.decode(String.self), try texts.decode(String.self))
+    }
+
+    package func encode(to encoder: any Encoder) throws { try [stage, object, text].encode(to: encoder) }
+
+    /// `nil` if the object is no port.
+    package var port: PortPath? { PortPath(object) }
+    /// The device, chain or VIP; `nil` for other objects.
+    package var path: DevicePath? { DevicePath(object) }
 }

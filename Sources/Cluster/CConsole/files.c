@@ -73,11 +73,17 @@ static const struct {
     BEGIN("forms/allow.js")
 #embed "Page/forms/allow.js"
     END
+    BEGIN("forms/change.js")
+#embed "Page/forms/change.js"
+    END
     BEGIN("forms/credentials.js")
 #embed "Page/forms/credentials.js"
     END
     BEGIN("forms/dialog.js")
 #embed "Page/forms/dialog.js"
+    END
+    BEGIN("forms/drain.js")
+#embed "Page/forms/drain.js"
     END
     BEGIN("forms/inputs.js")
 #embed "Page/forms/inputs.js"
@@ -93,6 +99,9 @@ static const struct {
     END
     BEGIN("forms/rule.js")
 #embed "Page/forms/rule.js"
+    END
+    BEGIN("forms/suggest.js")
+#embed "Page/forms/suggest.js"
     END
     BEGIN("icon.svg")
 #embed "Page/icon.svg"
@@ -166,6 +175,15 @@ static const struct {
     BEGIN("parts/virtuals.js")
 #embed "Page/parts/virtuals.js"
     END
+    BEGIN("servicemap/graph.js")
+#embed "Page/servicemap/graph.js"
+    END
+    BEGIN("servicemap/layout.js")
+#embed "Page/servicemap/layout.js"
+    END
+    BEGIN("servicemap/view.js")
+#embed "Page/servicemap/view.js"
+    END
     BEGIN("styles/base.css")
 #embed "Page/styles/base.css"
     END
@@ -183,6 +201,9 @@ static const struct {
     END
     BEGIN("styles/parts.css")
 #embed "Page/styles/parts.css"
+    END
+    BEGIN("styles/servicemap.css")
+#embed "Page/styles/servicemap.css"
     END
     BEGIN("views/frame.js")
 #embed "Page/views/frame.js"

@@ -5,6 +5,7 @@ import NIOCore
 import NIOHTTP1
 import NIOPosix
 import TLS
+import Wire
 
 /// HTTP client of a node's API, on its Unix socket or over TLS. Opens a connection for each request.
 package struct APIClient: Sendable {
@@ -65,8 +66,15 @@ package struct APIClient: Sendable {
         _ method: String, _ path: String, query: [(String, String)] = [], headers: [(String, String)] = [],
         body: [UInt8] = [], type: String = "application/json"
     ) async throws -> Response {
-        try await stream(method, path, query: query, headers: headers, body: body, type: type).collect(
-            maxBytes: maxBodyBytes)
+        do {
+            return try await stream(method, path, query: query, headers: headers, body: body, type: type).collect(
+                maxBytes: maxBodyBytes)
+        } catch var error as ClientError
+            where error.wasSent && method != "GET" && !query.contains(where: { $0 == ("dryRun", "true") })
+        {
+            error.explanation.remedy = "the change may still take effect: check selvage history before you try again"
+            throw error
+        }
     }
 
     /// Sends a request and returns as soon as the response's header has arrived.

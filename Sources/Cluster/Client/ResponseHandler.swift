@@ -33,7 +33,7 @@ final class ResponseHandler: ChannelDuplexHandler {
     func read(context: ChannelHandlerContext) {
         timer?.cancel()
         timer = context.eventLoop.assumeIsolated().scheduleTask(in: timeout) {
-            self.fail(ClientError("the node did not respond in time"), context)
+            self.fail(ClientError(afterSending: "did not respond in time"), context)
         }
         context.read()
     }
@@ -55,11 +55,13 @@ final class ResponseHandler: ChannelDuplexHandler {
         // A node that stops resets the connection or cuts off its response. Report that as a `ClientError`: the caller may
         // then try another node.
         let isTruncated = error is IOError || error is HTTPParserError
-        fail(isTruncated ? ClientError("the node closed the connection: \(connectionFailure(error))") : error, context)
+        fail(
+            isTruncated ? ClientError(afterSending: "closed the connection: \(connectionFailure(error))") : error,
+            context)
     }
 
     func channelInactive(context: ChannelHandlerContext) {
-        fail(ClientError("the node closed the connection before its response was complete"), context)
+        fail(ClientError(afterSending: "closed the connection before its response was complete"), context)
         context.fireChannelInactive()
     }
 

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import Store
+import Wire
 
 /// The counters of one controller.
 package struct ControllerMetrics: Sendable {
@@ -30,7 +31,7 @@ final class ControllerState: @unchecked Sendable {
 
     private var due: ContinuousClock.Instant?
     private var cooldownEnd: ContinuousClock.Instant?
-    private var backoff: Duration?
+    private lazy var backoff = Backoff(controller.backoff)
     private var failure: (count: Int, text: String)?
     /// Checks since the pass began. Unlike time, they don't advance while the process is suspended.
     private var checks = 0
@@ -53,7 +54,7 @@ final class ControllerState: @unchecked Sendable {
     func begin(_ clock: any ControllerClock, isLeader: Bool) -> Pass {
         defer { (isRunning, isTriggered, skipsCooldown, checks) = (true, false, false, 0) }
         return Pass(
-            clock: clock, started: clock.now, number: metrics.passes, isTriggered: isTriggered || backoff != nil,
+            clock: clock, started: clock.now, number: metrics.passes, isTriggered: isTriggered || backoff.isActive,
             isLeader: isLeader, period: controller.period, cooldown: controller.cooldown)
     }
 
@@ -70,11 +71,12 @@ final class ControllerState: @unchecked Sendable {
         cooldownEnd = now + pass.cooldown.duration(afterPassOf: now - pass.started)
         guard let error, !isDeposed else {
             let periodic = pass.period.map { now.nextMultiple(of: $0, since: origin) }
-            (due, backoff, failure) = ([periodic, pass.deadline].compactMap(\.self).min(), nil, nil)
+            due = [periodic, pass.deadline].compactMap(\.self).min()
+            backoff.reset()
+            failure = nil
             return nil
         }
-        let delay = backoff.map { min($0 * 2, controller.backoff.upperBound) } ?? controller.backoff.lowerBound
-        (due, backoff) = (now + delay, delay)
+        due = now + backoff.next()
         if error is StoreRefusal || error is CancellationError {
             failure = nil
             return nil
@@ -86,7 +88,10 @@ final class ControllerState: @unchecked Sendable {
 
     /// Forgets what belongs to a leadership that has ended.
     func resign() {
-        (isDeposed, cooldownEnd, backoff, failure) = (false, nil, nil, nil)
+        isDeposed = false
+        cooldownEnd = nil
+        backoff.reset()
+        failure = nil
         if case .leader = controller.scope { work = controller.work }
     }
 

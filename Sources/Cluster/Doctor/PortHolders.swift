@@ -12,7 +12,7 @@ extension TakenPort {
     func withHolder(_ links: [RouteNetlink.Link]) -> TakenPort? {
         // Tunnels are of IPv4, but a socket of IPv6 may have the port for both families.
         let inodes = (isTCP ? ["tcp", "tcp6"] : ["udp", "udp6"]).flatMap { table in
-            let text = shortText(of: "/proc/thread-self/net/\(table)", atMost: Self.tableBytes) ?? ""
+            let text = Files.text(of: "/proc/thread-self/net/\(table)", limit: Self.tableBytes) ?? ""
             return HostTexts.inodes(atPort: port, isTCP: isTCP, in: text)
         }
         if inodes.isEmpty { return nil }

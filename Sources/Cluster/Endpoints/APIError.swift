@@ -4,9 +4,10 @@ import Machines
 import Manifest
 import Store
 import Topology
+import Wire
 
 /// A failed request, reported as problem details (RFC 9457).
-package struct APIError: Error, Sendable, CustomStringConvertible {
+package struct APIError: ExplainedError, Sendable {
     package var status: Int
     /// Machine-readable kind of problem, such as `conflict`.
     package var type: String
@@ -29,9 +30,13 @@ package struct APIError: Error, Sendable, CustomStringConvertible {
 
     package var description: String { detail }
 
+    package var explanation: Explanation {
+        problems.count == 1 ? problems[0].explanation : Explanation(message)
+    }
+
     /// Reasons and remedies on one line, for protocols that have only a message.
     package var message: String {
-        problems.isEmpty ? detail : problems.map { "\($0.object): \($0.reason); \($0.remedy)" }.joined(separator: ". ")
+        problems.isEmpty ? detail : problems.map(\.explanation.line).joined(separator: ". ")
     }
 
     package static func badRequest(_ detail: String) -> APIError {

@@ -16,6 +16,8 @@ package struct Call: Sendable {
     var lastEventID: String?
     /// Whether the request has none of the header fields that HTTP libraries add, like those of `selvage` up to 0.4.0.
     package var isFromOlderCommand = false
+    /// Whether a viewer only previews a change. It then passes the checks of write access.
+    package var isPreviewByViewer = false
     package var body: ByteBuffer
     /// The body, if it is JSON. It fits the endpoint's schema.
     package var json = Value.null
@@ -82,6 +84,7 @@ package struct Call: Sendable {
         switch caller.role {
         case .operator?: return
         case .tenant(let own)?: if tenant == own { return }
+        case .viewer? where isPreviewByViewer: return
         case .viewer?: throw .init(403, "forbidden", "Permission denied", "\(caller.name) is read-only (role viewer)")
         case nil: break
         }

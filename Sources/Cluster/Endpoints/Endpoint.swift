@@ -100,6 +100,10 @@ extension Endpoint.Parameter {
         "wait", .boolean, "Respond when all running nodes have applied the change, or on timeout.")
     package static let waitSeconds = query("waitSeconds", .integer(1...300), "Timeout in seconds. Default: 10.")
     package static let dryRun = query("dryRun", .boolean, "Show the changes without applying them.")
+    package static let enforce = query(
+        "enforce", .boolean, "With `dryRun`: fail if a protection or an expectation would refuse the change.")
+    package static let allowDisconnect = query(
+        "allowDisconnect", .boolean, "Delete ports that are in use, even in a protected tenant.")
     package static let confirm = query(
         "confirm", .integer(1...86_400), "Roll back the change after this many seconds, unless it is confirmed.")
     package static let force = query("force", .boolean, "Make the change even if it breaks an expectation.")

@@ -43,7 +43,7 @@ extension ObjectEndpoints {
     }
 
     func replace(_ kind: ObjectKind) -> Endpoint {
-        var parameters = kind.parameters + [.ifMatch, .ifNoneMatch, .force, .wait, .waitSeconds]
+        var parameters = kind.parameters + [.ifMatch, .ifNoneMatch, .force, .allowDisconnect, .wait, .waitSeconds]
         if kind.naming == .ofDevice {
             parameters.append(
                 .query("moves", .boolean, "The workload is migrating to the new interface: keep its learned MAC."))
@@ -104,14 +104,19 @@ extension ObjectEndpoints {
                 draft.conditions = conditions
                 try call.conditions.impose(on: key, &draft)
                 draft.put(object)
-                return (object: object, status: status ?? (draft.old(key) == nil ? 201 : 200))
+                let note = try ChangeAnswer(&draft).note
+                return (object: object, status: status ?? (draft.old(key) == nil ? 201 : 200), note: note)
             }
             let wait = try await node.wait(
                 for: written.revision, ifWantedBy: call, isOfZones: key.kind == TunnelZone.kind)
             let state = node.replica.state
             // The change was made, even if another has deleted the object since.
             let object = state.topology[key] ?? written.result.object
-            return Self.reply(object, state, written.result.status, wait, caller: call.caller)
+            var reply = Self.reply(object, state, written.result.status, wait, caller: call.caller)
+            reply.headers += (written.result.note ?? "").split(separator: "\n").prefix(10).map {
+                ("Selvage-Note", String($0))
+            }
+            return reply
         } catch let error as APIError {
             throw (error.type == "invalid" ? place.flatMap { taken($0, from: key, call) } : nil) ?? error.failing(call)
         }
@@ -132,7 +137,7 @@ extension ObjectEndpoints {
             summary: "Delete a \(kind.name).", access: .known,
             parameters: kind.parameters + [
                 .query("cascade", .boolean, "Also delete dependent objects: ports, and the other ends of links."),
-                .ifMatch, .ifNoneMatch, .force, .wait, .waitSeconds,
+                .ifMatch, .ifNoneMatch, .force, .allowDisconnect, .wait, .waitSeconds,
             ], answers: [.init(status: 200, text: "Deleted.", schema: Schemas.change)],
             problems: [404, 409, 412, 422, 503]
         ) { [node] call in
@@ -143,12 +148,14 @@ extension ObjectEndpoints {
                 let written = try await node.write(for: call) { draft in
                     try call.conditions.impose(on: key, &draft)
                     draft.delete(key, cascade: cascade, for: call.caller)
-                    return cascade ? draft.topology.cascade(of: key) : nil
+                    var answer = try ChangeAnswer(&draft)
+                    if cascade { answer.dependents = draft.topology.cascade(of: key).sorted().map(\.description) }
+                    return answer
                 }
-                return try .json(
-                    ChangeAnswer(
-                        revision: written.revision, wait: try await node.wait(for: written.revision, ifWantedBy: call),
-                        dependents: written.result?.sorted().map(\.description)))
+                var answer = written.result
+                answer.revision = written.revision
+                answer.wait = try await node.wait(for: written.revision, ifWantedBy: call)
+                return try .json(answer)
             } catch let error as APIError {
                 throw Self.explain(error.failing(call), deleting: key, cascade, node.replica.state.topology)
             }
@@ -160,7 +167,7 @@ extension ObjectEndpoints {
         -> APIError
     {
         if error.status == 404, key.kind.layout == .inTenant, topology.tenants.contains(key.name) {
-            let remedy = "to delete all its objects, apply the manifest  tenants: { \(key.name): {} }"
+            let remedy = "to delete all its objects, run selvage delete tenant \(key.name) --all"
             return APIError(.notFound, [Problem(key, "has no settings to delete", remedy: remedy)])
         }
         guard error.type == "invalid" else { return error }

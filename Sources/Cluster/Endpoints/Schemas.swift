@@ -44,5 +44,7 @@ package enum Schemas {
             Property("revision", revision, required: true, "The revision of the topology after the change."),
             Property("wait", wait, "The nodes' progress, if the request waited."),
             Property("dependents", .array(.string()), "The dependent objects that `cascade` deleted."),
+            Property("disconnects", .array(.string()), "The ports in use that it disconnected."),
+            Property("note", .string(), "Warnings, one on each line."),
         ])
 }

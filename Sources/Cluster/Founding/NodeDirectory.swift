@@ -2,9 +2,11 @@
 import Consensus
 import FoundationEssentials
 import Glibc
+import Linux
 import Store
 import TLS
 import Topology
+import Wire
 
 /// Files of a node: identity, certificate, trusted authorities, and the databases of the store.
 package struct NodeDirectory: Sendable {
@@ -187,15 +189,14 @@ package struct NodeDirectory: Sendable {
 }
 
 /// Error of a node or cluster, for operators.
-package struct NodeError: Error, Sendable, CustomStringConvertible {
-    /// Reason, and on the next line the remedy.
-    package let description: String
+package struct NodeError: ExplainedError, Sendable {
+    package let explanation: Explanation
 
     /// Whether the cluster's nodes couldn't be reached, which may be temporary.
     package let isUnreachable: Bool
 
     package init(_ reason: String, _ remedy: String, isUnreachable: Bool = false) {
-        description = "\(reason)\n    \(remedy)"
+        explanation = Explanation(reason, remedy)
         self.isUnreachable = isUnreachable
     }
 }

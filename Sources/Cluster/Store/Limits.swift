@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Linux
 import NIOCore
 
 /// Limits of the store.
@@ -34,7 +35,7 @@ package enum StoreLimits {
     /// Bytes of a snapshot that is received.
     package static let snapshotBytes = 4 << 30
     /// Time for which a node waits for its disk, seconds: for a small file, and when it stops.
-    static let syncSeconds = 3
+    static let syncSeconds = Files.syncSeconds
     /// Bytes of a response to another node.
     static let responseBytes = 8 << 20
     /// Memory of the changes that are kept for watchers: 50,000 small objects.

@@ -8,7 +8,7 @@ import Wire
 /// A file with a whole state, for members that lag and for backups. Layout: a head with version, position, members and cluster;
 /// the rows; SHA-256 over everything before it.
 package enum SnapshotFile {
-    private static let magic = Array("SELVSNAP".utf8)
+    package static let magic = Array("SELVSNAP".utf8)
     static let format: UInt8 = 1
     private static let sumLength = 32
 

@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 import SQLite
+import Wire
 
 /// An error of a store. Retry only if it ``isUnwritable``: a disk that failed otherwise can't vouch for acknowledged data.
-package enum StoreError: Error, Sendable, Equatable, CustomStringConvertible {
+package enum StoreError: ExplainedError, Sendable, Equatable {
     /// SQLite, or the disk under it, failed.
     case disk(SQLiteError)
     /// The log of a member is missing or empty.
@@ -39,34 +40,34 @@ package enum StoreError: Error, Sendable, Equatable, CustomStringConvertible {
         }
     }
 
-    /// The problem, and the remedy if there is one.
-    package var description: String {
+    package var explanation: Explanation {
         switch self {
-        case .disk(let error): error.isUnwritable || error.isCorrupt ? error.summary : "\(error)"
+        case .disk(let error): Explanation(error.isUnwritable || error.isCorrupt ? error.summary : "\(error)")
         case .lostState(let path):
-            """
-            \(path) is damaged or gone, the log has only the latest changes, and there is no other voter
-                selvage cluster snapshot restore FILE in an empty directory; or selvage cluster recover on another node
-            """
+            Explanation(
+                "\(path) is damaged or gone, the log has only the latest changes, and there is no other voter",
+                "selvage cluster snapshot restore FILE in an empty directory; or selvage cluster recover on another node"
+            )
         case .lost(let path):
-            """
-            \(path) is gone or empty: this member has lost its log, and with it its votes
-                remove the member (selvage cluster remove), wipe its directory and let it join as a new node
-            """
+            Explanation(
+                "\(path) is gone or empty: this member has lost its log, and with it its votes",
+                "remove the member (selvage cluster remove), wipe its directory and let it join as a new node")
         case .foreign(let path, let owner):
-            "\(path) is the log of \(owner)\n    give each node a directory of its own"
-        case .mismatch(let reason):
-            "\(reason)\n    remove this member, wipe its directory and let it join again"
-        case .inUse(let path): "\(path) is in use: another node runs on this directory, or a program has it locked"
+            Explanation("\(path) is the log of \(owner)", "give each node a directory of its own")
+        case .mismatch(let reason): Explanation(reason, "remove this member, wipe its directory and let it join again")
+        case .inUse(let path):
+            Explanation("\(path) is in use: another node runs on this directory, or a program has it locked")
         case .version(let path, let found, let known):
-            "\(path) has format \(found), but this version supports \(known): run the version that wrote it"
+            Explanation(
+                "\(path) has format \(found), but this version supports \(known): run the version that wrote it")
         case .corrupt(let path, let index, let reason):
-            """
-            \(path): entry \(index) can't be used: \(reason)
-                the disk or the file is damaged; remove this member, wipe its directory and let it join again
-            """
-        case .unknownKind(let kind): "an entry of kind \(kind) was written by a later version: upgrade this node"
-        case .malformed(let what): "malformed \(what)"
+            Explanation(
+                "entry \(index) can't be used: \(reason)",
+                "the disk or the file is damaged; remove this member, wipe its directory and let it join again",
+                about: path)
+        case .unknownKind(let kind):
+            Explanation("an entry of kind \(kind) was written by a later version: upgrade this node")
+        case .malformed(let what): Explanation("malformed \(what)")
         }
     }
 }

@@ -279,6 +279,8 @@ extension HostPlan {
     }
 
     private mutating func addForwards() {
+        // br_netfilter shows the frames that cross a Proxmox guest's firewall bridge to these hooks. They are on their way to the overlay.
+        append("inward", "iifname \"fwbr*\" return")
         addVIPRules()
         for chain in ["inward", "own_inward"] where network.rules.packets.chains["vips"] != nil {
             append(chain, "jump vips")

@@ -47,7 +47,7 @@ struct HostResolvers {
             : access(upstream, R_OK) == 0 ? Self.read(upstream) : [Server(address: Self.stub)]
     }
 
-    private static func read(_ file: String) -> [Server] { servers(in: shortText(of: file, atMost: 65_536) ?? "") }
+    private static func read(_ file: String) -> [Server] { servers(in: Files.text(of: file, limit: 65_536) ?? "") }
 
     /// The first three servers, or else the host itself (resolv.conf(5)).
     static func servers(in text: String) -> [Server] {

@@ -14,6 +14,8 @@ package struct Breach: Codable, Sendable, Equatable {
     package var isCertain: Bool
     /// For an undecided one: the expected path could exist only through tenants that are too large to analyze.
     package var needsOtherTenants = false
+    /// For an undecided one: it names a declared workload that isn't running, which is no fault.
+    package var awaitsWorkload = false
     /// Set where the analysis shows what to change.
     package var remedy: String?
 
@@ -104,6 +106,11 @@ extension Topology {
                 Breach(
                     tenant: tenant, expectation: claim.text, evidence: evidence, isCertain: isCertain, remedy: remedy)
             }
+            if let name = awaited(claim.from) ?? awaited(claim.to) {
+                var undecided = breach("workload \(name) isn't running", isCertain: false)
+                undecided.awaitsWorkload = true
+                return undecided
+            }
             if let name = missing(claim.from) ?? missing(claim.to) {
                 return breach("there is no \(name)", isCertain: true, remedy: "create it, or remove the expectation")
             }
@@ -124,6 +131,18 @@ extension Topology {
             let port = try? port(named: path.name, of: path.tenant), port.peer == nil
         else { return party }
         return .port(port.path)
+    }
+
+    /// The name of a declared workload that has no port now.
+    private func awaited(_ party: Party) -> String? {
+        switch party {
+        case .port(let path) where ports[path] == nil && isDeclared(path): return path.name
+        case .device(let path) where bridges[path] == nil:
+            let candidates = devices(of: path.tenant).map { PortPath(device: $0, name: path.name) }
+            return candidates.allSatisfy { ports[$0] == nil } && candidates.contains(where: isDeclared)
+                ? path.name : nil
+        default: return nil
+        }
     }
 
     private func missing(_ party: Party) -> String? {

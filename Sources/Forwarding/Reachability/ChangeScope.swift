@@ -11,6 +11,13 @@ struct ChangeScope {
     /// An estimate of the work for all other VIP objects.
     private(set) var vipProbes = 0
 
+    /// The end of a connection that must be among ``ends``.
+    private(set) var side = Side.either
+    /// The only services that may fare differently.
+    private(set) var services = Service.all
+
+    enum Side { case either, server }
+
     /// - Parameter searches: before and after the change.
     init(_ keys: [ObjectKey], _ searches: [Search]) {
         let paths = Dictionary(grouping: keys, by: \.kind).mapValues { Set($0.map(\.path)) }
@@ -44,6 +51,29 @@ struct ChangeScope {
             }
             vipProbes += servers * (ends?.count ?? search.terminals.count)
         }
+        narrow(toRulesOf: keys, searches.map(\.region))
+    }
+
+    /// A change of only the inbound rules of groups concerns connections to their members, at those rules' ports.
+    private mutating func narrow(toRulesOf keys: [ObjectKey], _ regions: [Region]) {
+        var rules: Set<SecurityRule> = []
+        for key in keys {
+            guard key.kind == SecurityGroup.kind, let old = regions[0].whole.securityGroups[key.path],
+                let new = regions[1].whole.securityGroups[key.path], old.outward == new.outward
+            else { return }
+            rules.formUnion(Set(old.inward).symmetricDifference(new.inward))
+        }
+        side = .server
+        // With NAT, a client may ask for another port than the server sees.
+        guard regions.allSatisfy({ $0.frontends.isEmpty && $0.routers.allSatisfy(\.translation.rules.isEmpty) }) else {
+            return
+        }
+        var numbers: [Int] = []
+        for rule in rules {
+            guard let ipProtocol = rule.ipProtocol, !rule.ports.isEmpty else { return }
+            numbers += rule.ports.flatMap { [$0.first, $0.last] }.map { Service.number(ipProtocol, port: $0) }
+        }
+        if let first = numbers.min(), let last = numbers.max() { services = first..<last + 1 }
     }
 }
 

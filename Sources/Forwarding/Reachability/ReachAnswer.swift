@@ -57,12 +57,16 @@ package struct Impact: Codable, Sendable {
     /// Empty if both lists are complete.
     package var gaps: [String] = []
 
+    package init() {}
+
     /// - Parameter connections: the open ones of some devices, as their clients began them. Called only if something closes.
     package init(
         of keys: [ObjectKey], from before: Topology, to after: Topology, viewer: String?, budget: Budget = Budget(),
         connections: (Set<Tag>) -> [(zone: Tag, tuple: ConnectionTuple)]
     ) {
-        let topologies = [before.prepared(), after.prepared()]
+        // A sample address in only one version would look like a change.
+        let servers = before.serversAwaitingLeases.union(after.serversAwaitingLeases)
+        let topologies = [before.prepared(servers: servers), after.prepared(servers: servers)]
         let keys = keys.filter { $0.tenant != nil && $0.kind != Mirror.kind && $0.kind.layout != .tenantField }
         let seeds = Set(keys.map(\.tenant)).flatMap { tenant in topologies.flatMap { $0.devices(of: tenant) } }
         var found: Set<Gap> = []
@@ -78,14 +82,16 @@ package struct Impact: Codable, Sendable {
                 found.insert(Gap(text: "connections to unchanged VIPs weren't compared, because there are too many"))
             }
             let ways = searches.map {
-                $0.ways(from: .anything, to: .anything, vips: vips) { scope.ends?.contains($0) ?? true }
+                $0.ways(from: .anything, to: .anything, services: scope.services, vips: vips, side: scope.side) {
+                    scope.ends?.contains($0) ?? true
+                }
             }
             found.formUnion(searches.flatMap { $0.takeGaps() })
             // Half a search would show what it missed as closed.
             if budget.isSpent { break }
-            let closed = ways[0].subtracting(ways[1])
+            let closed = searches[0].withoutRepetitions(ways[0].subtracting(ways[1]))
             let open = closed.isEmpty ? [] : connections(Set(devices.flatMap { [.bridge($0), .router($0)] }))
-            opens += searches[1].openings(ways[1].subtracting(ways[0]), for: viewer)
+            opens += searches[1].openings(searches[1].withoutRepetitions(ways[1].subtracting(ways[0])), for: viewer)
             closes += searches[0].openings(closed, for: viewer, users: searches[0].users(among: open))
         }
         gaps = Set(found.union(budget.gaps).map { $0.text(for: viewer) }).sorted() + opens.shorten() + closes.shorten()
@@ -93,6 +99,27 @@ package struct Impact: Codable, Sendable {
 }
 
 extension Search {
+    /// A workload with a lease could also use any free address. That is worth a row only where it differs from the lease.
+    fileprivate func withoutRepetitions(_ ways: [Way: [OpenServices]]) -> [Way: [OpenServices]] {
+        func declared(_ id: TerminalID, like addressClass: Int) -> Int? {
+            guard let terminal = byID[id], terminal.isLeased, !terminal.leadsOutside else { return nil }
+            let family = partition.addresses[addressClass].samples[0].family
+            return terminal.declared.first { $0.family == family }.flatMap(partition.addressClass)
+        }
+        return ways.filter { way, passages in
+            var usual = way
+            if !way.isFromDeclared, let source = declared(way.from, like: way.source) {
+                usual.source = source
+                usual.isFromDeclared = true
+            }
+            if !way.isToDeclared, let destination = declared(way.to, like: way.destination) {
+                usual.destination = destination
+                usual.isToDeclared = true
+            }
+            return usual == way || !passages.services.isSubset(of: ways[usual]?.services ?? Services())
+        }
+    }
+
     fileprivate func obstacle(from: Party, to: Party) -> String? {
         guard from.tenant != nil, let client = terminals.first(where: { includes(from, $0) }) else { return nil }
         if let vips = partition.namedVIPs[to] { return explain(vips, from: client) }

@@ -127,7 +127,7 @@ struct Search {
     /// - Parameter focus: one end must be among these.
     func ways(
         from: Party, to: Party, services: Range<Int> = Service.all, family: AddressFamily? = nil,
-        vips: VIPFocus = VIPFocus(), focus: (TerminalID) -> Bool = { _ in true }
+        vips: VIPFocus = VIPFocus(), side: ChangeScope.Side = .either, focus: (TerminalID) -> Bool = { _ in true }
     ) -> [Way: [OpenServices]] {
         func isFocused(_ id: TerminalID) -> Bool {
             if case .server(let path) = id, let number = partition.kept[path] { return isFocused(.machines(number)) }
@@ -156,8 +156,9 @@ struct Search {
         var pairs = 0
         // Hosts send nothing but the clients of frontends.
         for client in clients where !client.port.path.isOutside && !budget.isSpent {
+            let isOfInterest = side == .either && isFocused(client.id)
             for (source, address) in sources(of: client, in: from) where family ?? address.family == address.family {
-                for destination in isFocused(client.id) ? all : focused {
+                for destination in isOfInterest ? all : focused {
                     if budget.isSpent { return found }
                     // Even pairs that need no probe take time.
                     pairs += 1
@@ -172,7 +173,7 @@ struct Search {
                     let asked = Services(services).subtracting(partition.endpoints[target] ?? Services())
                     walk(FirstPacket(source: address, destination: target, service: 0), asked, from: client) {
                         arrival, passage in
-                        guard isFocused(client.id) || isFocused(arrival.at), ends(arrival, target, in: to) else {
+                        guard isOfInterest || isFocused(arrival.at), ends(arrival, target, in: to) else {
                             return
                         }
                         if isLost(arrival, target) { return }

@@ -28,8 +28,8 @@ extension Topology {
         assumptions.leased[port, default: []].insert(address)
     }
 
-    /// The topology to analyze. Servers of published ports and pools that wait for a lease get a sample address.
-    func prepared() -> Topology {
+    /// The servers of published ports and pools, which need an address in an analysis.
+    var serversAwaitingLeases: Set<PortPath> {
         var servers = Set(
             outsideRouters.flatMap { router in router.publications.compactMap { $0.machine(behind: router.path) } })
         if pools.values.contains(where: \.followsWorkloads) {
@@ -39,6 +39,12 @@ extension Topology {
                 return []
             }
         }
+        return servers
+    }
+
+    /// The topology to analyze. Servers that wait for a lease get a sample address.
+    func prepared(servers: Set<PortPath>? = nil) -> Topology {
+        let servers = servers ?? serversAwaitingLeases
         var topology = self
         for (device, paths) in Dictionary(grouping: servers.sorted(), by: \.device) {
             guard let bridge = bridges[device].map(withOutsideDefaults), !bridge.dhcp.isEmpty else { continue }

@@ -219,4 +219,9 @@ package struct TraceLine: Sendable, Equatable {
     package var object: String
     package var text: String
     package var denial: Denial?
+    /// The ID of the chain's rule that matched.
+    package var rule: String?
+    /// The destination that DNAT gave the packet.
+    package var server: IPAddress?
+    package var serverPort: UInt16?
 }

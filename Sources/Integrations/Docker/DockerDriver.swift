@@ -153,14 +153,18 @@ package struct DockerDriver: Sendable {
             let placeholder = Veth(for: Self.owner, "\(bridge.path)", "\(mac)")
             placeholder.expect()
             let reservation = place(placeholder)
-            if edit.isLocal, var port = reusablePort(for: mac, wanted, request, at: reservation, in: edit.base),
+            // Docker names the container later, and a declaration must hold from its first packet.
+            let workloadName = bridge.workloads.isEmpty ? nil : Port.unnamedWorkload
+            if edit.isLocal,
+                var port = reusablePort(for: mac, wanted, request, at: reservation, in: edit.base)?.withoutDeclarations,
                 let address = port.addresses.first(where: { $0.network == network })
             {
                 edit.delete(port.key)
                 port.path = edit.topology.freePath(on: bridge.path, like: "", at: reservation) { _ in false }
                 port.attachment = .exterior(host: node.name, interface: reservation.interface)
                 (port.mac, port.published, port.aliases, port.container) = (mac, [], [], nil)
-                edit.put(port)
+                port.workloadName = workloadName
+                edit.putWorkload(port)
                 return address
             }
             for old in ownPorts(edit.base)
@@ -168,7 +172,7 @@ package struct DockerDriver: Sendable {
                 if old.mac == mac || old.addresses.contains(where: { $0.address == wanted }) { edit.delete(old.key) }
             }
             var port =
-                edit.topology.port(at: reservation)
+                edit.topology.port(at: reservation)?.withoutDeclarations
                 ?? Port(
                     path: edit.topology.freePath(on: bridge.path, like: "", at: reservation) { _ in false },
                     kind: .bridge)
@@ -179,7 +183,8 @@ package struct DockerDriver: Sendable {
             (port.mac, port.owner, port.security, port.keep) = (
                 mac, Self.owner, request.security, request.keep
             )
-            edit.put(port)
+            port.workloadName = workloadName
+            edit.putWorkload(port)
             return address
         }
     }
@@ -196,7 +201,7 @@ package struct DockerDriver: Sendable {
                 && (wanted == nil || port.addresses.contains { $0.address == wanted })
         }
         if let own = candidates.first(where: { wanted != nil || $0.mac == mac }) {
-            return request.security.isEmpty || request.security == own.security ? own : nil
+            return request.security.isEmpty || request.security == own.withoutDeclarations.security ? own : nil
         }
         guard topology.port(at: reservation) == nil else { return nil }
         // A fixed address is hardly the one that follows from its port's MAC.
@@ -208,7 +213,7 @@ package struct DockerDriver: Sendable {
             let pool = AddressPool(of: bridge, in: stored, except: original.path)
             return (try? pool.freeAddress(for: "\(original.mac)", in: [own.network])) == own
         }
-        let equals = candidates.filter { $0.security == request.security }
+        let equals = candidates.filter { $0.withoutDeclarations.security == request.security }
         return equals.first(where: isAutomatic) ?? equals.first
     }
 
@@ -262,7 +267,7 @@ package struct DockerDriver: Sendable {
 
     /// Gives a port the name and the groups of a request, where it has some.
     private func update(_ port: Port, _ veth: Veth, _ request: InterfaceRequest, _ edit: inout TopologyEdit) {
-        var port = port
+        var port = port.withoutDeclarations
         let formerPath = port.path
         if !request.security.isEmpty { port.security = request.security }
         if let name = request.name {
@@ -270,13 +275,14 @@ package struct DockerDriver: Sendable {
             port.path = edit.topology.freePath(on: port.path.device, like: name, at: place(veth)) {
                 $0.owner == Self.owner && $0.host == node.name && !node.isPresent($0.interface ?? "")
             }
+            port.workloadName = request.fitted(toFormat: node.replica.state.format).workloadName(at: port.path)
             // Another container may need the address of the port that had this name.
             if edit.isLocal, var displaced = edit.topology.ports[port.path] {
                 displaced.path = formerPath
-                edit.put(displaced)
+                edit.putWorkload(displaced)
             }
         }
-        edit.put(port)
+        edit.putWorkload(port)
     }
 
     /// Asks Docker's own API: it tells drivers neither the name of a container nor its aliases.
@@ -308,9 +314,9 @@ package struct DockerDriver: Sendable {
         let aliases = request.fitted(toFormat: node.replica.state.format).aliases
         if aliases.isEmpty { return }
         try await node.editLocalPorts(for: nil) { edit in
-            guard var port = edit.base.port(at: place(veth)) else { return }
+            guard var port = edit.base.port(at: place(veth))?.withoutDeclarations else { return }
             port.aliases = aliases.subtracting([port.path.name])
-            edit.put(port)
+            edit.putWorkload(port)
         }
     }
 

@@ -12,31 +12,49 @@ extension GuestNIC {
         var found: [GuestNIC] = []
         var slots: Set<String> = []
         var isInForce = true
+        var hasCloudInit = false
+        // The static addresses of each NIC, from its own line or from cloud-init's.
+        var addresses: [String: [IPAddress]] = [:]
+        var numbers: [UInt8] = []
         for line in configuration.split(whereSeparator: \.isNewline) {
             // A NIC is still pending while it is hot-plugged. The other sections are snapshots.
             if line.first == "[" { isInForce = ["[pending]", "[pve:pending]"].contains(line.lowercased()) }
             let parts = line.split(separator: ":", maxSplits: 1).map { $0.filter { !$0.isWhitespace } }
             guard isInForce, parts.count == 2 else { continue }
             if parts[0] == "name" || parts[0] == "hostname" { name = name ?? parts[1] }
-            guard parts[0].hasPrefix("net"), let number = UInt8(parts[0].dropFirst(3)) else { continue }
             let options = parts[1].split(separator: ",").map { $0.split(separator: "=", maxSplits: 1).map(String.init) }
                 .filter { $0.count == 2 }
+            if parts[1].contains("cloudinit"), parts[1].contains("media=cdrom") { hasCloudInit = true }
+            addresses[parts[0]] =
+                addresses[parts[0]]
+                ?? options.filter { ["ip", "ip6"].contains($0[0]) }.compactMap {
+                    IPAddress(String($0[1].prefix { $0 != "/" }))
+                }
+            guard parts[0].hasPrefix("net"), let number = UInt8(parts[0].dropFirst(3)) else { continue }
             // A VM has its MAC under the name of the NIC model.
             guard let bridge = options.first(where: { $0[0] == "bridge" })?[1],
                 let mac = options.compactMap({ MACAddress($0[1]) }).first,
                 slots.insert("\(number) \(bridge)").inserted
             else { continue }
             let interfaces = ["tap\(vmid)i\(number)", "veth\(vmid)i\(number)", "fwpr\(vmid)p\(number)"]
+            numbers.append(number)
             found.append(
                 GuestNIC(
                     .proxmox, id: "proxmox \(cluster) \(vmid) net\(number) \(mac)", name: nil, mac: mac, bridge: bridge,
                     interfaces: interfaces))
         }
-        return found.map {
-            GuestNIC(
-                .proxmox, id: $0.id, name: name ?? "vm\(vmid)", mac: $0.mac, bridge: $0.bridge,
-                interfaces: $0.interfaces)
+        return zip(found, numbers).map { unnamed, number in
+            var nic = GuestNIC(
+                .proxmox, id: unnamed.id, name: name ?? "vm\(vmid)", mac: unnamed.mac, bridge: unnamed.bridge,
+                interfaces: unnamed.interfaces)
+            nic.addresses = addresses[hasCloudInit ? "ipconfig\(number)" : "net\(number)"] ?? []
+            return nic
         }
+    }
+
+    /// Incus lists an instance that it can't load without its configuration. Such an instance still has its NICs.
+    package static func isUnreadable(incus instance: Value) -> Bool {
+        instance["config"]?.members.isEmpty != false
     }
 
     /// An instance of `GET /1.0/instances?recursion=1`. Users of restricted projects can't set the `volatile` keys that identify it.

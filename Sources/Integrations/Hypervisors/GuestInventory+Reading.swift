@@ -26,11 +26,22 @@ extension GuestInventory {
             guard let socket = paths.first(where: { access($0, W_OK) == 0 }),
                 try await thread.run({ isDaemonRunning(source) })
             else { continue }
-            do { inventory.add(source, .success(try await incus(source, at: socket))) } catch {
-                inventory.add(source, .failure(error))
-            }
+            do {
+                let (instances, server) = try await incus(at: socket)
+                inventory.add(instances: instances, of: source, on: server)
+            } catch { inventory.add(source, .failure(error)) }
         }
         return inventory
+    }
+
+    /// - Parameter server: this host's name in the Incus cluster.
+    package mutating func add(instances: [Value], of source: GuestNIC.Source, on server: String) {
+        nics += instances.flatMap { GuestNIC.incus($0, source: source, server: server) }
+        if let broken = instances.first(where: GuestNIC.isUnreadable) {
+            failures[source] = "it can't load instance \((broken["name"]?.text ?? "").prefix(64))"
+        } else {
+            complete.insert(source)
+        }
     }
 
     private mutating func add(_ source: GuestNIC.Source, _ result: Result<[GuestNIC]?, any Error>) {
@@ -82,7 +93,7 @@ extension GuestInventory {
         }
     }
 
-    private static func incus(_ source: GuestNIC.Source, at socket: String) async throws -> [GuestNIC] {
+    private static func incus(at socket: String) async throws -> (instances: [Value], server: String) {
         let client = APIClient(.socket(socket), timeoutSeconds: 3)
         let response = try await client.call(
             "GET", "/1.0/instances", query: [("recursion", "1"), ("all-projects", "true")])
@@ -93,7 +104,7 @@ extension GuestInventory {
                 try Value(json: await client.call("GET", "/1.0").body)["metadata"]?["environment"]?["server_name"]?.text
                 ?? ""
         }
-        return instances.flatMap { GuestNIC.incus($0, source: source, server: server) }
+        return (instances, server)
     }
 
     /// `nil` if there is no such directory for this user, as in a lab.

@@ -25,6 +25,8 @@ package struct GuestNIC: Sendable, Equatable {
     package var interfaces: [String] = []
     /// Whether the guest belongs to another host, and would only be here by migration.
     package var isRemote = false
+    /// Static addresses that the hypervisor configures in the guest.
+    package var addresses: [IPAddress] = []
 
     package init(_ source: Source, id: String, name: String?, mac: MACAddress?, bridge: String?, interfaces: [String]) {
         (self.source, self.bridge, self.interfaces) = (source, bridge, interfaces)

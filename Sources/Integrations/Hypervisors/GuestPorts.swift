@@ -12,10 +12,15 @@ package struct GuestPorts: Sendable {
         case release(PortPath)
         /// Notes whether a stopped guest still exists, and in the end deletes its port.
         case review(PortPath)
+        /// Moves the settings that were made before the cluster had declarations into one, so that exports have them.
+        case declare(PortPath)
     }
 
     /// A port outlives its interface by this time, so that a migration's target can take it over with its connections.
     package static let releaseSeconds = 2.0
+
+    /// Whether the cluster's format has declarations.
+    package var canDeclare = false
 
     private let host: String
     /// The interfaces that have had their port. After a migration the old one lingers, and must not take the port back.
@@ -84,6 +89,9 @@ package struct GuestPorts: Sendable {
                 steps.append(.review(port.path))
             }
         }
+        for port in ports where canDeclare && port.guest?.host == host && port.withoutOwnSettings != port {
+            steps.append(.declare(port.path))
+        }
         // Last, so that a new guest can have the name of one that was just deleted.
         return steps + connections
     }
@@ -106,6 +114,9 @@ package struct GuestPorts: Sendable {
         case .review(let path):
             guard let port = edit.topology.ports[path], port.guest != nil, !isBoundOnNode(port) else { return }
             if let kept = reviewed(port, in: edit.topology) { edit.put(kept) } else { edit.delete(port.key) }
+        case .declare(let path):
+            guard let port = edit.topology.ports[path], port.withoutOwnSettings != port else { return }
+            edit.declare(changesFrom: port.withoutOwnSettings, to: port)
         }
     }
 
@@ -120,6 +131,14 @@ package struct GuestPorts: Sendable {
             if !connected.contains(plugged.relay) { port.next = HostInterface(host: host, interface: interface) }
             return port
         }
+        port = port.withoutDeclarations
+        let bridge = topology.bridges[port.path.device]
+        if let former = port.guest?.name, former != nic.name, port.workloadName == nil,
+            [port.declaredName, port.qualifiedName].contains(where: { bridge?.declaration(named: $0) != nil })
+        {
+            // A rename must not take a guest out of its groups.
+            port.workloadName = former
+        }
         port.attachment = .exterior(host: host, interface: interface)
         if let mac = nic.mac { (port.mac, port.learnedAt) = (mac, nil) }
         // The guest's name resolves too if the port has another, unless it would take a name from a neighbor.
@@ -132,7 +151,7 @@ package struct GuestPorts: Sendable {
         var guest = AdoptedNIC.blank
         (guest.id, guest.name, guest.host, guest.interface) = (nic.id, nic.name, host, plugged.member.name)
         port.guest = guest
-        return port
+        return port.following(bridge)
     }
 
     private func connect(_ plugged: PluggedNIC, to bridge: Bridge, in edit: inout TopologyEdit) throws {
@@ -154,11 +173,49 @@ package struct GuestPorts: Sendable {
             }
         }
         var port = own ?? newPort(for: plugged, on: bridge, in: edit.topology)
-        let hasAddress = port.addresses.contains { own in bridge.networks.contains { $0.contains(own.address) } }
-        if port.host == nil, !hasAddress, !bridge.networks.isEmpty {
-            port.addresses = try addresses(for: nic, at: port.path, on: bridge, in: &edit)
+        if port.host == nil, !bridge.networks.isEmpty {
+            try takeFixedAddresses(for: plugged, to: &port, on: bridge, in: &edit)
+            let isNew =
+                own == nil || !port.addresses.contains { own in bridge.networks.contains { $0.contains(own.address) } }
+            if isNew {
+                let kept = port.addresses.filter { own in bridge.networks.contains { $0.contains(own.address) } }
+                port.addresses = try addresses(for: nic, at: port.path, kept: kept, on: bridge, in: &edit)
+                port.take(kept)
+            }
         }
         edit.put(updated(port, for: plugged, in: edit.topology))
+    }
+
+    /// Gives a starting guest its declared addresses, or else the static ones of its hypervisor.
+    private func takeFixedAddresses(
+        for plugged: PluggedNIC, to port: inout Port, on bridge: Bridge, in edit: inout TopologyEdit
+    )
+        throws
+    {
+        let named = updated(port, for: plugged, in: edit.topology)
+        let declared = bridge.declarations(for: named).compactMap(\.addresses).last ?? []
+        let configured = plugged.nic.addresses.compactMap { address in
+            bridge.networks.first { $0.isHost(address) }.map { InterfaceAddress(address, length: $0.length) }
+        }.filter { own in !declared.contains { $0.address.family == own.address.family } }
+        for other in edit.topology.ports(of: bridge.path)
+        where other.guest?.deletedAt != nil && other.path != port.path
+            && other.addresses.contains(where: (declared + configured).contains)
+        {
+            edit.delete(other.key)
+        }
+        if !configured.allSatisfy(port.addresses.contains) {
+            // A hypervisor's user may choose any address, but not that of a neighbor.
+            let pool = AddressPool(of: bridge, in: edit.topology, except: port.path)
+            let leases = edit.topology.leases
+            if let taken = configured.first(where: {
+                !pool.isFree($0.address) || leases.holder($0.address, bridge.path) != nil
+            }) {
+                throw MachineError(
+                    .inUse, "its static address \(taken.address)", "is in use on \(bridge.path)",
+                    "give the guest another address, or let it use DHCP; selvage find \(taken.address) shows the owner")
+            }
+        }
+        port.take(configured + edit.topology.freeDeclaredAddresses(of: named))
     }
 
     private func newPort(for plugged: PluggedNIC, on bridge: Bridge, in topology: Topology) -> Port {
@@ -172,7 +229,9 @@ package struct GuestPorts: Sendable {
         return port
     }
 
-    private func addresses(for nic: GuestNIC, at path: PortPath, on bridge: Bridge, in edit: inout TopologyEdit) throws
+    private func addresses(
+        for nic: GuestNIC, at path: PortPath, kept: [InterfaceAddress], on bridge: Bridge, in edit: inout TopologyEdit
+    ) throws
         -> [InterfaceAddress]
     {
         // Without stateful DHCPv6, a guest makes its address from its MAC.
@@ -189,7 +248,7 @@ package struct GuestPorts: Sendable {
         while true {
             do {
                 return try AddressPool(of: bridge, in: edit.topology, except: path).addresses(
-                    for: path.name, kept: fixed)
+                    for: path.name, kept: kept + fixed)
             } catch {
                 let deleted = edit.topology.ports(of: bridge.path).compactMap { port in
                     port.guest?.deletedAt.map { ($0, port.key) }
@@ -239,6 +298,21 @@ package struct GuestPorts: Sendable {
 }
 
 extension Port {
+    /// A guest's port with only the settings that it got from its hypervisor and from declarations.
+    fileprivate var withoutOwnSettings: Port {
+        guard undeclared.isEmpty else { return self }
+        var port = self
+        port.security = []
+        port.allowed = []
+        port.groups = []
+        port.filters = Filters()
+        port.quality = PortQuality()
+        port.userLabels = [:]
+        port.isEnabled = true
+        port.aliases = aliases.filter { $0 == guest?.name }
+        return port
+    }
+
     fileprivate func hasName(_ name: String) -> Bool {
         path.name.lowercased() == name || aliases.contains { $0.lowercased() == name }
     }

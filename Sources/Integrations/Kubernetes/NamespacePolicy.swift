@@ -42,7 +42,7 @@ struct NamespacePolicy: Sendable {
                 if selections.count + expansion.selections.keys.count(where: { selections[$0] == nil })
                     > Self.maxSelections
                 {
-                    throw Untranslatable(
+                    throw Explanation(
                         "the namespace's policies have more than \(Self.maxSelections) different selectors")
                 }
                 selections.merge(expansion.selections) { $1 }
@@ -133,7 +133,7 @@ private struct Expansion {
     var rules: [NetworkPolicy.Direction: [Rule]] = [:]
     var selections: [String: PodSelection] = [:]
 
-    mutating func add(_ policy: NetworkPolicy) throws(Untranslatable) {
+    mutating func add(_ policy: NetworkPolicy) throws(Explanation) {
         if let defect = policy.defect { throw defect }
         for direction in policy.directions {
             for (number, rule) in policy.rules[direction, default: []].enumerated() {
@@ -144,7 +144,7 @@ private struct Expansion {
                         for condition in conditions(peer, ports, direction, policy.target) {
                             let count = rules[direction]?.count ?? 0
                             guard count < Chain.rulesPerChain else {
-                                throw Untranslatable("it expands to more than \(Chain.rulesPerChain) rules")
+                                throw Explanation("it expands to more than \(Chain.rulesPerChain) rules")
                             }
                             try spend(
                                 ((condition.sources ?? condition.destinations)?.value.count ?? 0)
@@ -160,10 +160,10 @@ private struct Expansion {
         }
     }
 
-    private mutating func spend(_ entries: Int) throws(Untranslatable) {
+    private mutating func spend(_ entries: Int) throws(Explanation) {
         room -= entries
         if room < 0 {
-            throw Untranslatable(
+            throw Explanation(
                 "the namespace's policies expand to more than \(NamespacePolicy.maxEntries) rules, networks and ports")
         }
     }

@@ -57,7 +57,7 @@ extension Translator {
 
     private func router(in topology: Topology) throws -> DevicePath {
         guard let router = topology.outsideRouter(of: bridge)?.path, router.tenant == tenant else {
-            throw Untranslatable(
+            throw Explanation(
                 "bridge \(bridge) doesn't exist, or has no link to a router of its tenant with outside: hosts")
         }
         return router
@@ -67,7 +67,7 @@ extension Translator {
         for key in Set(owned[unit] ?? []).subtracting(objects.map { $0.key }) { edit.delete(key) }
         for object in objects {
             if let other = edit.topology[object.key], Self.unit(of: other) == nil {
-                throw Untranslatable("\(object.key) exists already, and isn't managed by Kubernetes; rename it")
+                throw Explanation("\(object.key) exists already, and isn't managed by Kubernetes; rename it")
             }
             edit.put(object)
         }
@@ -105,7 +105,7 @@ extension Translator {
         var port = topology.ports[path].flatMap { $0.uuid == pod.uuid ? $0 : nil }
         if port?.isEnabled == true { return }
         if let reason = clusterProblems[.namespace(name.namespace)] {
-            throw Untranslatable("its namespace has no policy chains: \(reason)")
+            throw Explanation("its namespace has no policy chains: \(reason)")
         }
         if port == nil {
             var free =
@@ -179,7 +179,7 @@ extension Translator {
         if let reason = refusals[.namespace(name)] {
             policy = NamespacePolicy(closing: name, of: tenant, in: inventory, because: reason)
         } else if let reason = policy.selections.keys.compactMap({ clusterProblems[.group($0)] }).min() {
-            throw Untranslatable(reason)
+            throw Explanation(reason)
         }
         if refusals[.namespace(name)] == nil || owned[.namespace(name)] == nil { batch.countsAgainstQuotas = true }
         let pods = group(PodSelection(scope: .namespace(name)).group, for: Origin(.namespace, name))

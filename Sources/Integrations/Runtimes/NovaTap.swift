@@ -21,7 +21,7 @@ struct NovaTap {
     /// Leaves the tap of a running instance alone: Nova plugs all instances again when it restarts.
     func removeIfUnused() throws {
         func value(_ file: String) -> Substring? {
-            shortText(of: "/sys/class/net/\(name)/\(file)", atMost: 32)?.prefix { !$0.isNewline }
+            Files.text(of: "/sys/class/net/\(name)/\(file)", limit: 32)?.prefix { !$0.isNewline }
         }
         let flags = value("tun_flags").flatMap { Int($0.dropFirst(2), radix: 16) } ?? 0
         if flags & Self.persistent != 0, value("carrier") == "0" { try RouteNetlink().remove(name) }

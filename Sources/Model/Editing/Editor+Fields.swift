@@ -30,6 +30,9 @@ extension Editor {
                 let own = part.kind.ownMembers(of: value)
                 guard own.json != ownFields(of: part).json else { continue }
                 try checkAccess(to: part)
+                if part.kind == Protection.kind, own.members.isEmpty, topology.protection(of: key.name).isStrict {
+                    throw MachineError(.invalid, key, "is strictly protected", "to lift that, set protected=false")
+                }
                 if own.members.allSatisfy({ $0.value == [] }) { result.delete(part) } else { storeOwn(own, at: part) }
             }
             // A tenant exists through its objects.

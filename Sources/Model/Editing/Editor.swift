@@ -36,6 +36,11 @@ package struct Editor {
         case .create, .set: try set(edit, of: key)
         case .add, .remove: try changeList(edit, of: key)
         case .rename: try rename(key, to: edit.arguments["to"]?.text ?? "")
+        case .delete where key.kind.layout == .inTenant && edit.arguments["cascade"] == true:
+            for own in topology.keys where own.tenant == key.name {
+                for gone in topology.cascade(of: own) + [own] { result.delete(gone) }
+            }
+            result.delete(key)
         case .delete:
             let dependents = edit.arguments["cascade"] == true ? topology.cascade(of: key) : topology.monitors(on: key)
             if let part = Set(topology.parts(of: key)).subtracting(dependents).min() {

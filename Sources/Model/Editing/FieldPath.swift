@@ -24,7 +24,9 @@ package struct FieldPath {
         func next(among keys: [Key]) throws -> Key {
             let word = words.popFirst() ?? ""
             let name = KeyAliases.key(for: word, among: keys.map(\.name)) ?? word
-            if let key = keys.first(where: { $0.name == name }) ?? keys.first(where: { $0.apiName == word }) {
+            if let key = keys.first(where: { $0.name == name })
+                ?? keys.first(where: { $0.apiName == word || $0.aliases.contains(word) })
+            {
                 return key
             }
             throw MachineError(
@@ -35,9 +37,16 @@ package struct FieldPath {
         (self.text, root, steps) = (text, current, [.member(current.name)])
         while let word = words.first {
             if current.shape == .map {
-                let name = words.joined(separator: ".")
+                // Names may have dots, so the name ends before the first key of its record.
+                let inner = current.inner.written(in: .manifest)
+                let end = words.dropFirst().firstIndex { word in inner.contains { $0.name == word } } ?? words.endIndex
+                let name = words[..<end].joined(separator: ".")
                 steps.append(.member(KeyAliases.key(for: name, among: current.entryNames) ?? name))
-                return
+                words = words[end...]
+                if words.isEmpty { return }
+                current = try next(among: inner)
+                steps.append(.member(current.name))
+                continue
             }
             let inner = current.inner.written(in: .manifest)
             if current.shape == .list {

@@ -59,7 +59,11 @@ struct ListEditor {
         case .list: return .array(merging(items: given.items, into: current.items))
         case .record where given.isObject: return Self.merging(given, into: current, keys: key.inner, scope)
         case .map where given.isObject:
-            let given = given.resolvingAliases(among: key.entryNames)
+            var given = given.resolvingAliases(among: key.entryNames)
+            for member in given.members where key.inner.contains(where: \.identifiesItem) && member.value.isObject {
+                guard let existing = current[member.key] else { continue }
+                given[member.key] = Self.merging(member.value, into: existing, keys: key.inner, scope)
+            }
             let names = Set(given.members.map(\.key))
             return Value(.object(current.members.filter { !names.contains($0.key) } + given.members))
         default: return given

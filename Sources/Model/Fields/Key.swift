@@ -32,6 +32,8 @@ package struct Key: Sendable {
 
     package var name: String
     package var apiName: String
+    /// Further names that manifests and commands accept in this record only. See also ``KeyAliases``.
+    package var aliases: [String] = []
     package var help: String
     package var syntax: String
     package var schema: Schema
@@ -79,6 +81,9 @@ package struct Key: Sendable {
         let reading = Reading(.manifest)
         return normalize(value, Scope(reading, "", path: "tenant/name")) != nil && reading.mistakes.isEmpty
     }
+
+    /// All aliases.
+    package var otherNames: [String] { [KeyAliases.byKey[name]].compactMap(\.self) + aliases }
 
     package func exists(in dialect: Dialect) -> Bool { onlyDialect == nil || onlyDialect == dialect }
     package func name(in dialect: Dialect) -> String { dialect == .api ? apiName : name }

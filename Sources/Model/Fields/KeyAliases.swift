@@ -26,6 +26,17 @@ package enum KeyAliases {
 }
 
 extension Value {
+    /// Renames the members that have one of the keys' own ``Key/aliases``.
+    func resolvingAliases(of keys: [Fields.Key]) -> Value {
+        var resolved = self
+        for (index, member) in members.enumerated() {
+            if let key = keys.first(where: { $0.aliases.contains(member.key) }), resolved[key.name] == nil {
+                resolved.members[index].key = key.name
+            }
+        }
+        return resolved
+    }
+
     /// Renames the members that are aliases of known keys. An alias beside its own key stays, so that it gets reported.
     package func resolvingAliases(among known: [String]) -> Value {
         var resolved = self

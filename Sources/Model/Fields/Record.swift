@@ -49,8 +49,10 @@ extension Record {
         }
         // Listing all known keys would cost more than reading the record.
         if !isKnown {
-            let known = own.map { $0.key }.written(in: dialect).map { $0.name(in: dialect) }
-            if dialect == .manifest, case let resolved = given.resolvingAliases(among: known),
+            let keys = own.map { $0.key }.written(in: dialect)
+            let known = keys.map { $0.name(in: dialect) }
+            if dialect == .manifest,
+                case let resolved = given.resolvingAliases(among: known).resolvingAliases(of: keys),
                 resolved.members.map(\.key) != given.members.map(\.key)
             {
                 return read(resolved, scope, fields: fields, besides: others)

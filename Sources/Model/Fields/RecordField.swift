@@ -143,6 +143,8 @@ package final class RecordField<Root: Record>: @unchecked Sendable {
 
     package func only(in dialect: Dialect) -> Self { with { $0.key.onlyDialect = dialect } }
     package func inAPI(_ name: String) -> Self { with { $0.key.apiName = name } }
+    /// See ``Key/aliases``.
+    package func aliased(_ names: String...) -> Self { with { $0.key.aliases = names } }
     /// See ``Key/isInline``.
     package func inline() -> Self { with { $0.key.isInline = true } }
     /// Writes the default too: in one dialect, or in both.

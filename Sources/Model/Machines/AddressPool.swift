@@ -9,6 +9,8 @@ package struct AddressPool {
     private let leased: [DHCPRange]
     /// Leases outlast a change of those ranges.
     private let leases: LeaseDirectory
+    /// The bridge's `assign` by family, sorted by address.
+    private let assignable: [AddressFamily: [(range: DHCPRange, position: Int)]]
     private var taken: Set<IPAddress> = []
     /// Addresses of services, which not even a user may choose. The log compares only those of ports.
     private var reserved: Set<IPAddress> = []
@@ -17,6 +19,8 @@ package struct AddressPool {
     package init(of bridge: Bridge, in topology: Topology, except own: PortPath? = nil) {
         self.bridge = bridge
         leases = topology.leases
+        let ranges = bridge.assignable.enumerated().map { (range: $1, position: $0) }
+        assignable = Dictionary(grouping: ranges.sorted { $0.range.first < $1.range.first }, by: \.range.first.family)
         leased = topology.withOutsideDefaults(bridge).dhcp.flatMap(\.ranges)
         for port in topology.ports.ports(of: bridge.path) where port.path != own {
             let station = port.peer.flatMap { topology.ports[$0] } ?? port
@@ -35,6 +39,7 @@ package struct AddressPool {
         }
         reserved.formUnion(bridge.names?.servers ?? [])
         taken.formUnion(reserved)
+        taken.formUnion(bridge.declaredAddresses)
     }
 
     /// For planners that assign several addresses before they store any.
@@ -56,6 +61,9 @@ package struct AddressPool {
         }
         return found.sorted { $0.address < $1.address }
     }
+
+    /// Whether no port, declaration or service has an address.
+    package func isFree(_ address: IPAddress) -> Bool { !taken.contains(address) }
 
     /// Adds the prefix length to an address that a user chose.
     package func interfaceAddress(_ address: IPAddress) throws -> InterfaceAddress {
@@ -92,8 +100,10 @@ package struct AddressPool {
     }
 
     private func ranges(in network: Prefix) -> [DHCPRange] {
-        if bridge.assignable.contains(where: { $0.first.family == network.family }) {
-            return bridge.assignable.filter { network.contains($0.first) }
+        if let assignable = assignable[network.family] {
+            let start = assignable.indices.partitionPoint { assignable[$0].range.first < network.address }
+            return assignable[start...].prefix { network.contains($0.range.first) }.sorted { $0.position < $1.position }
+                .map(\.range)
         }
         // The first address is kept for a router.
         let size = 1 << min(network.family.width - network.length, 24)

@@ -71,10 +71,11 @@ package struct Reattachments: Sendable, Equatable {
     }
 
     private func predecessor(of port: Port, in topology: Topology) -> Port? {
+        let groups = port.withoutDeclarations.security
         func isSame(_ old: Port) -> Bool {
             old.path.device == port.path.device && Set(old.addresses) == Set(port.addresses) && old.owner == port.owner
                 && old.uuid == port.uuid && old.guest?.id == port.guest?.id
-                && (port.security.isEmpty || port.security == old.security)
+                && (groups.isEmpty || groups == old.withoutDeclarations.security)
         }
         guard port.isOfWorkload, port.host ?? host == host else { return nil }
         if port.owner == Self.anonymousOwner { return topology.ports(on: host, where: isSame).first }
@@ -107,7 +108,8 @@ package struct Reattachments: Sendable, Equatable {
     private func changes(to stored: Topology) -> [Change] {
         entries.compactMap { entry in
             guard let old = storedPort(of: entry, in: stored) else { return nil }
-            var (port, own) = (old, entry.port)
+            var (port, own) = (old.withoutDeclarations, entry.port.withoutDeclarations)
+            port.workloadName = own.workloadName
             if entry.isRenamed { port.path = PortPath(device: old.path.device, name: own.path.name) }
             (port.attachment, port.keep, port.container) = (own.attachment, own.keep, own.container)
             (port.published, port.guest, port.aliases) = (own.published, own.guest, own.aliases)
@@ -119,6 +121,7 @@ package struct Reattachments: Sendable, Equatable {
             } else {
                 (port.mac, port.learnedAt) = (own.mac, own.learnedAt)
             }
+            port = port.following(stored.bridges[port.path.device])
             return port == old ? nil : (old, port)
         }
     }

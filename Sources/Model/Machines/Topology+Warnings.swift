@@ -12,13 +12,7 @@ extension Topology {
                 found.append("\(bridge.path): mtu \(mtu) exceeds the overlay MTU of \(room)")
             }
             found += missingDefaults(of: withOutsideDefaults(bridge))
-            let networks = bridge.networks
-            for port in ports.ports(of: bridge.path) where !port.addresses.isEmpty && port.vlan == .access(0) {
-                for own in port.addresses where !networks.contains(where: { $0.contains(own.address) }) {
-                    guard let network = networks.first(where: { $0.family == own.address.family }) else { continue }
-                    found.append("\(port.path): \(own) is outside the bridge's subnet \(network)")
-                }
-            }
+            found += strayAddresses(on: bridge) + unusedGuestPorts(on: bridge)
         }
         for router in outsideRouters where tenants.contains(router.path.tenant) {
             let linked = ports.linked(of: router.path).compactMap { $0.peer?.device }
@@ -26,6 +20,7 @@ extension Topology {
             where router.routes.isEmpty && !linked.contains(machine.device) {
                 found.append("\(router.path): publishes \(machine), but has no link to that bridge")
             }
+            found += router.publications.compactMap { deadEnd(of: $0, behind: router.path) }
             for rule in router.translation.rules
             where rule.condition.sources?.value.contains(where: Transit.contains) == true {
                 found.append(
@@ -50,8 +45,54 @@ extension Topology {
         return found.sorted().prefix(10).map { "warning: \($0)" }
     }
 
+    private func strayAddresses(on bridge: Bridge) -> [String] {
+        let networks = bridge.networks
+        let known = Set(networks)
+        let lengths = Set(networks.map(\.length))
+        let firsts = Dictionary(networks.map { ($0.family, $0) }) { first, _ in first }
+        return ports.ports(of: bridge.path).filter { $0.vlan == .access(0) }.flatMap { port in
+            port.addresses.compactMap { own -> String? in
+                let isInside = lengths.contains {
+                    $0 <= own.address.family.width && known.contains(Prefix(own.address, length: $0))
+                }
+                guard !isInside, let network = firsts[own.address.family] else { return nil }
+                return "\(port.path): \(own) is outside the bridge's subnet \(network)"
+            }
+        }
+    }
+
+    /// A guest on a host bridge gets a port of its own, even if one has its name.
+    private func unusedGuestPorts(on bridge: Bridge) -> [String] {
+        guard bridge.hostBridge != nil else { return [] }
+        return ports.ports(of: bridge.path).filter {
+            $0.isOfWorkload && $0.owner == nil && $0.uuid == nil && $0.host == nil && !$0.security.isEmpty
+        }.map {
+            "\($0.path): no guest of \(bridge.hostBridge ?? "") will use this port; declare guests under workloads"
+        }
+    }
+
+    /// Says why a published port leads nowhere, if it does.
+    private func deadEnd(of publication: Publication, behind router: DevicePath) -> String? {
+        guard let path = publication.machine(behind: router) else { return nil }
+        let start = "\(router): publishes \(publication.transport.rawValue) \(publication.ports) to \(path)"
+        guard let port = ports[path] else { return isDeclared(path) ? nil : "\(start), which doesn't exist" }
+        let groups = security(of: port).sorted()
+        let target = publication.target ?? publication.ports.first
+        let rules = groups.flatMap { securityGroups[DevicePath(tenant: router.tenant, name: $0)]?.inward ?? [] }
+        let isAllowed = rules.contains { rule in
+            [nil, publication.transport.number].contains(rule.ipProtocol)
+                && (rule.ports.isEmpty || rule.ports.contains { $0.contains(target) })
+        }
+        guard let first = groups.first, !isAllowed else { return nil }
+        return """
+            \(start), but \(groups.joined(separator: ", ")) blocks port \(target); to allow it: selvage add \
+            security-group \(router.tenant)/\(first) in protocol=\(publication.transport.rawValue) port=\(target)
+            """
+    }
+
     /// Objects that name the addresses which version 0.4.0 gave the clients of published ports.
     private func transitRules(of tenant: String) -> [String] {
+        guard outsideRouters.contains(where: { $0.path.tenant == tenant }) else { return [] }
         var named: [(key: ObjectKey, networks: [Prefix])] = addressGroups.values(of: tenant).map {
             ($0.key, Array($0.members))
         }
@@ -66,7 +107,6 @@ extension Topology {
                 named.append((group.key, Array(networks)))
             }
         }
-        guard outsideRouters.contains(where: { $0.path.tenant == tenant }) else { return [] }
         return Set(
             named.compactMap { key, networks in
                 networks.filter(Transit.contains).min().map {

@@ -48,7 +48,7 @@ extension TopologyEdit {
         port.container = request.container
         let isUnanswered = !request.hasDefaultRoute && topology.needsDefaultRoute(toPublish: port)
         try publish(isUnanswered ? [] : request.published, by: &port, isPresent: isPresent)
-        put(port)
+        if request.port == nil { port = putWorkload(port) } else { put(port) }
         connected.append(port.path)
         return port
     }
@@ -82,7 +82,16 @@ extension TopologyEdit {
                 on: bridge.path, like: request.name ?? (request.owner == HostLeg.owner ? place.host : ""), at: place,
                 orTaking: isLeftOver)
         var port = Port(path: path, kind: .bridge)
-        let wanted = request.addresses
+        port.owner = request.owner
+        port.attachment = .exterior(host: place.host, interface: place.interface)
+        port.keep = request.keep
+        if port.takesDeclarations { port.workloadName = request.workloadName(at: path) }
+        let declared = port.takesDeclarations ? bridge.declarations(for: port).compactMap(\.addresses).last ?? [] : []
+        let chosen = request.addresses.filter { own in !declared.contains { $0.address.family == own.family } }
+        if let other = chosen.first(where: bridge.declaredAddresses.contains) {
+            throw MachineError(.inUse, other, "is declared for another workload of \(bridge.path)", "choose another")
+        }
+        let wanted = chosen + declared.map(\.address)
         for other in wanted.isEmpty && request.mac == nil ? [] : topology.ports(of: bridge.path)
         where other.path != path {
             let shared = other.addresses.first { wanted.contains($0.address) }?.address.description
@@ -94,10 +103,12 @@ extension TopologyEdit {
         }
         let kept = ((same ?? topology.ports[path])?.addresses ?? []).filter { bridge.networks.contains($0.network) }
         port.addresses = try AddressPool(of: bridge, in: topology, except: path).addresses(
-            for: path.name, wanted: wanted, kept: kept)
+            for: path.name, wanted: chosen, kept: declared + kept)
+        port.take(declared)
         // The ARP caches of neighbors stay right when the address goes to another container.
         port.mac = request.mac ?? Port.derivedMAC(of: "\(bridge.path) \(port.addresses[0].address)")
-        (port.owner, port.security, port.quality) = (request.owner, request.security, request.quality)
+        port.security = request.security
+        port.quality = request.quality
         port.aliases = request.aliases.subtracting([path.name])
         if let same, same.owner == HostLeg.owner, port.security.isEmpty { port.security = same.security }
         if request.owner == HostLeg.owner {

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import Topology
+import Wire
 
 /// A change in the making. Planners edit a copy of the topology; the objects that differ become one transaction.
 package struct TopologyEdit: Sendable {
@@ -41,7 +42,7 @@ package struct TopologyEdit: Sendable {
 }
 
 /// The reason why a machine can't be connected.
-package struct MachineError: Error, CustomStringConvertible {
+package struct MachineError: ExplainedError {
     /// The raw values are problem types of the API.
     package enum Kind: String, Sendable {
         case invalid
@@ -53,7 +54,8 @@ package struct MachineError: Error, CustomStringConvertible {
 
     package let kind: Kind
     package let problem: Problem
-    package var description: String { "\(problem.object): \(problem.reason); \(problem.remedy)" }
+    package var explanation: Explanation { problem.explanation }
+    package var description: String { explanation.line }
 
     package init(_ kind: Kind, _ object: some CustomStringConvertible, _ reason: String, _ remedy: String) {
         (self.kind, problem) = (kind, Problem(object, reason, remedy: remedy))

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Fields
 import Glibc
 
 /// Several files as one manifest: a stream of YAML documents, with comments that tell which file each came from.
@@ -8,16 +9,31 @@ extension ManifestFile {
     private static let maxDirectoryDepth = 8
 
     /// The files themselves, and the manifests in and below directories, in order of name. Hidden files are skipped.
-    package static func files(at paths: [String]) throws(ManifestError) -> [String] {
+    ///
+    /// - Parameter skip: gets the other files in the directories.
+    package static func files(at paths: [String], skip: (String) -> Void = { _ in }) throws(ManifestError) -> [String] {
         var all: [String] = []
         for path in paths {
-            let found = try path == "-" ? nil : files(below: path, depth: 0)
+            var found = try path == "-" ? nil : files(below: path, depth: 0)
+            found?.removeAll { file in
+                guard suffixes.contains(where: file.lowercased().hasSuffix) else {
+                    skip(file)
+                    return true
+                }
+                return isSchema(file)
+            }
             if found == [] {
                 throw ManifestError(path, "the directory has no manifests", "name them *.yaml, *.yml or *.json")
             }
             all += (found ?? [path]).filter { !all.contains($0) }
         }
         return all
+    }
+
+    /// Whether a file is a JSON Schema, such as that of `selvage check --schema`.
+    private static func isSchema(_ file: String) -> Bool {
+        guard file.lowercased().hasSuffix(".json"), let text = try? text(at: file) else { return false }
+        return (try? Value(json: Array(text.utf8)))?["$schema"]?.text?.contains("json-schema.org") == true
     }
 
     /// `nil` if the path is no directory. One that can't be read is an error: its objects would be deleted.
@@ -43,7 +59,7 @@ extension ManifestFile {
             let inner = path.hasSuffix("/") ? path + name : "\(path)/\(name)"
             found +=
                 try files(below: inner, depth: depth + 1)
-                ?? (suffixes.contains(where: name.lowercased().hasSuffix) ? [inner] : [])
+                ?? [inner]
         }
         return found.sorted()
     }

@@ -41,6 +41,8 @@ package struct ManifestReader {
         reader.surroundings = Surroundings(of: Set(root["tenants"]?.members.map(\.key) ?? []), in: cluster)
         reader.readRoot(root, includesLab)
         try reader.yaml.check(file, text)
+        reader.keepOmittedSettings(of: known)
+        reader.dropCopies(ofManagedObjectsIn: known)
         if author != nil { reader.keepHosts(usedIn: known) }
         let own = reader.tenants.filter { author == nil || $0 == author }
         let problems = reader.surroundings.check(&reader.topology) {
@@ -49,6 +51,7 @@ package struct ManifestReader {
         }
         problems.forEach(reader.yaml.mistake)
         try reader.yaml.check(file, text)
+        reader.dropMarkers(ofWorkloadsIn: known)
         // A cluster assigns keys itself.
         if known.revision == 0 { TunnelKeys.assign(&reader.topology) }
         return Manifest(
@@ -65,6 +68,38 @@ package struct ManifestReader {
         }
         try reading.check(file, text)
         return plan
+    }
+
+    /// Declarations and a strict protection go only if the manifest says so.
+    private mutating func keepOmittedSettings(of known: Topology) {
+        for (key, value) in devices where key.kind == Bridge.kind && value["workloads"] == nil {
+            topology.bridges[key.path]?.workloads = known.bridges[key.path]?.workloads ?? []
+        }
+        for key in tenants.map({ Protection(of: $0).key })
+        where topology[key] == nil && known.protection(of: key.path.tenant).isStrict && lab == nil {
+            topology[key] = known[key]
+        }
+    }
+
+    /// Lets the cluster accept its own `export --managed`.
+    private mutating func dropCopies(ofManagedObjectsIn known: Topology) {
+        for path in topology.bridges.keys where tenants.contains(path.tenant) {
+            for port in known.ports.ports(of: path)
+            where port.owner != nil && topology.ports[port.path]?.value(.manifest) == port.value(.manifest) {
+                topology.ports[port.path] = nil
+            }
+        }
+    }
+
+    /// An export declares the running workloads that rules name. For the cluster that has them, that is no change.
+    private mutating func dropMarkers(ofWorkloadsIn known: Topology) {
+        for bridge in topology.bridges.values where !bridge.workloads.isEmpty {
+            guard let old = known.bridges[bridge.path] else { continue }
+            let running = Set(known.ports.ports(of: bridge.path).map { $0.path.name.lowercased() })
+            topology.bridges[bridge.path]?.workloads.removeAll {
+                $0.isEmpty && running.contains($0.name) && old.declaration(named: $0.name) == nil
+            }
+        }
     }
 
     /// Removes the hosts that neither the manifest lists nor a tenant's ports are bound to, so that no error lists them.
@@ -160,6 +195,10 @@ package struct ManifestReader {
         where empty.value.isNull && kind.type.keys.contains(where: { $0.name == empty.key && $0.keepsItems }) {
             let lost = endangered[key]?.value(.manifest)[empty.key]?.items.count ?? 0
             refuseEmpty(empty.value, key.label, empty.key, losing: lost, of: empty.key, meant: "[]")
+        }
+        if key.kind == Bridge.kind, let empty = member.value["workloads"] {
+            let lost = endangered.bridges[key.path]?.workloads.count ?? 0
+            refuseEmpty(empty, key.label, "workloads", losing: lost, of: "declarations")
         }
         for part in parts { readSection(part, member.value[part.section], within: key.name) }
         if kind.layout == .devices { devices.append((key, member.value)) }

@@ -41,7 +41,7 @@ package enum ManifestSchema {
         var properties = others
         for key in keys.written(in: .manifest) {
             properties[key.name] = field(key)
-            if let alias = KeyAliases.byKey[key.name] { properties[alias] = properties[key.name] }
+            for alias in key.otherNames { properties[alias] = properties[key.name] }
         }
         return ["properties": .object(properties), "additionalProperties": false]
     }

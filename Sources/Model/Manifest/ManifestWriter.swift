@@ -19,7 +19,8 @@ package struct ManifestWriter {
     package static func write(
         _ topology: Topology, tenant: String? = nil, hidesSecrets: Bool = false, includesManaged: Bool = false
     ) -> String {
-        var writer = ManifestWriter(topology, Style(.manifest, hidesSecrets: hidesSecrets))
+        let whole = includesManaged ? topology : topology.declaringNamedWorkloads()
+        var writer = ManifestWriter(whole, Style(.manifest, hidesSecrets: hidesSecrets))
         writer.includesManaged = includesManaged
         if tenant == nil { writer.writeTop() }
         writer.writeTenants(only: tenant)
@@ -139,6 +140,11 @@ package struct ManifestWriter {
 
     /// A key with its value on one line. A list of records or expectations gets a line for each.
     private mutating func write(_ depth: Int, _ key: String, _ value: Value) {
+        if key == "workloads", !value.members.isEmpty {
+            line(depth, key + ":")
+            for member in value.members { line(depth + 1, "\(quoted(member.key)): \(member.value.yaml)") }
+            return
+        }
         guard value.isArray, let first = value.items.first, first.isObject || key == "expect" else {
             return line(depth, "\(quoted(key)): \(value.yaml)")
         }

@@ -27,6 +27,8 @@ final class RareSettings: Sendable, Equatable {
         var guest: AdoptedNIC?
         var hostRoutes: [Prefix] = []
         var scheduledOn: String?
+        var workloadName: String?
+        var undeclared: [WorkloadSettings] = []
     }
     let fields: Fields
 
@@ -159,6 +161,18 @@ extension Port {
     package var guest: AdoptedNIC? {
         get { rare?.fields.guest }
         set { change { $0.guest = newValue } }
+    }
+
+    /// The name that declarations match, if it is neither the port's nor the guest's.
+    package var workloadName: String? {
+        get { rare?.fields.workloadName }
+        set { change { $0.workloadName = newValue } }
+    }
+
+    /// The values that declarations have replaced. They are stored in an array, which takes no space in other ports.
+    package var undeclared: WorkloadSettings {
+        get { rare?.fields.undeclared.first ?? WorkloadSettings() }
+        set { change { $0.undeclared = newValue.isEmpty ? [] : [newValue] } }
     }
 
     /// Takes over the settings that belong to a binding, if the port stays bound to the same interface.

@@ -88,6 +88,10 @@ extension TopologyObject {
             if port.appliedBinding != old.appliedBinding { port.appliedBinding = old.appliedBinding }
             if port.originalName == nil, old.originalName != nil { port.originalName = old.originalName }
             if port.guest == nil, old.guest != nil { port.guest = old.guest }
+            if old.rare != nil || port.rare != nil {
+                port.workloadName = old.workloadName
+                port.undeclared = old.undeclared
+            }
             // A client that changes something else sends the learned MAC back.
             if old.learnedAt != nil, port.mac == old.mac { port.mac = Port.derivedMAC(for: port.path) }
             port.keepMAC(of: old, isMoving: isMoving)

@@ -4,7 +4,7 @@ import HashTreeCollections
 import Wire
 
 /// A validation error: object, reason and remedy.
-package struct Problem: Error, Sendable, Equatable {
+package struct Problem: ExplainedError, Sendable, Equatable {
     /// Name of the object: a path, a host or a zone.
     package var object: String
     package var reason: String
@@ -17,6 +17,8 @@ package struct Problem: Error, Sendable, Equatable {
         self.reason = reason
         self.remedy = remedy
     }
+
+    package var explanation: Explanation { Explanation(reason, remedy, about: object.isEmpty ? nil : object) }
 
     /// A refusal lists the first so many problems. They are replicated state, so all versions must agree on them.
     package static let maxReported = 50
@@ -281,7 +283,7 @@ extension Topology {
         }
     }
 
-    private func checkAddress(_ address: InterfaceAddress, _ port: Port, _ found: inout [Problem]) {
+    func checkAddress(_ address: InterfaceAddress, _ port: Port, _ found: inout [Problem]) {
         let ip = address.address
         let network = address.network
         if ip.isMulticast || (ip.high | ip.low) == 0 || ip.v4?.isBroadcast == true {

@@ -48,7 +48,7 @@ struct CheckCommand: ReportingCommand {
     }
 
     private func check(_ paths: [String]) throws(ManifestError) {
-        let (all, name) = (try ManifestFile.files(at: paths), paths.joined(separator: " + "))
+        let (all, name) = (try ManifestFile.files(at: paths, skip: noteSkipped), paths.joined(separator: " + "))
         try Self.check(try ManifestFile.text(joining: all), all.count == 1 ? all[0] : name)
         if output.isTable { print("\(name): no errors") }
     }
@@ -62,7 +62,8 @@ struct CheckCommand: ReportingCommand {
         }
         // Only the cluster knows its tunnels.
         manifest.topology.zones = [:]
-        for warning in manifest.topology.warnings(of: manifest.tenants) { note("\(file): \(warning)") }
+        let shadowed = manifest.topology.shadowedRules(in: manifest.topology.keys(of: Chain.kind))
+        for warning in manifest.topology.warnings(of: manifest.tenants) + shadowed { note("\(file): \(warning)") }
         for case let problem? in manifest.tenants.sorted().map({
             manifest.topology.expansionProblem(of: $0, since: Topology())
         }) {

@@ -79,7 +79,9 @@ package struct ClientOptions: ParsableArguments {
                 as TLSError
             {
                 throw Complaint(
-                    "\(error)\n    check the API's port (7421 by default), and that --ca and --cert are newer than the last rotation or recovery"
+                    "\(error)",
+                    remedy:
+                        "check the API's port (7421 by default), and that --ca and --cert are newer than the last rotation or recovery"
                 )
             }
         }

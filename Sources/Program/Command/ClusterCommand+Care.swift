@@ -62,7 +62,7 @@ extension ClusterCommand {
             @Argument(help: "The snapshot file, or - for standard input.") var file: String
 
             func perform() async throws {
-                let bytes = try FileArgument.read(file)
+                let bytes = try FileArgument.readSnapshot(file)
                 let (state, summary) = try SnapshotFile.decode(bytes)
                 // The saved leases begin with their number.
                 var leases = ByteReader(try SnapshotFile.leases(in: bytes))
@@ -100,7 +100,7 @@ extension ClusterCommand {
                 let new = try node.resolve()
                 try node.checkAddresses(of: new, mayComeLater: true)
                 let done = try Founding.restore(
-                    try FileArgument.read(file), new, cluster: cluster, in: NodeDirectory(node.data))
+                    try FileArgument.readSnapshot(file), new, cluster: cluster, in: NodeDirectory(node.data))
                 try output.show(["cluster": done.cluster, "node": node.name]) {
                     print(
                         lines: """

@@ -5,8 +5,10 @@ import Client
 import Fields
 import Founding
 import Glibc
+import Linux
 import Store
 import TLS
+import Topology
 
 /// Commands for certificates and API keys.
 extension ClusterCommand {
@@ -21,29 +23,36 @@ extension ClusterCommand {
                 days by default, so that you can give clients the new authorities.pem and new certificates. Nodes then \
                 switch to the new CA. Any node that is down must be brought back or removed first.
 
-                    selvage cluster certs --issue alice --role operator
-                    selvage cluster certs --revoke alice
+                    selvage cluster certs create alice --role operator
+                    selvage cluster certs list
+                    selvage cluster certs delete alice
                 """)
         @OptionGroup var output: OutputOptions
+        @OptionGroup var action: CredentialAction
         @Flag(help: "Replace the cluster's CA with a new one.") var rotate = false
         @Option(
             help:
                 "With --rotate: the number of days that the old CA stays valid. Use 0 if its key may be compromised."
         ) var graceDays = 7
-        @Option(help: "Issue a client certificate with this name. Writes NAME.crt, NAME.key and authorities.pem.")
+        @Option(
+            help:
+                "Same as create: issue a client certificate with this name. Writes NAME.crt, NAME.key and authorities.pem."
+        )
         var issue: String?
         @Option(
             help: ArgumentHelp(
-                "Revoke a client certificate, specified by file, serial number or name.", valueName: "certificate"))
+                "Same as delete: revoke a client certificate, specified by file, serial number or name.",
+                valueName: "certificate"))
         var revoke: String?
-        @Option(help: "With --issue: the client's role (viewer, tenant:NAME or operator).") var role = "viewer"
-        @Option(help: "With --issue: the number of days until the certificate expires.") var days = 365
-        @Option(help: "With --issue: the output directory, or - to print the key, certificate and CA as a PEM bundle.")
+        @Option(help: "With create: the client's role (viewer, tenant:NAME or operator).") var role = "viewer"
+        @Option(help: "With create: the number of days until the certificate expires.") var days = 365
+        @Option(help: "With create: the output directory, or - to print the key, certificate and CA as a PEM bundle.")
         var out = "."
         @OptionGroup var client: ClientOptions
 
         func perform() async throws {
-            if let revoke {
+            let issue = try action.name(for: .create) ?? issue
+            if let revoke = try action.name(for: .delete) ?? revoke {
                 guard !rotate, issue == nil else {
                     throw Complaint("--revoke can't be combined with --rotate or --issue", ExitStatus.usage)
                 }
@@ -94,7 +103,7 @@ extension ClusterCommand {
                     "POST", "/v1/cluster/clients/revoke", body: try await revocation(of: text))
             } catch let refusal as APIRefusal where refusal.status == 404 {
                 throw Complaint(
-                    "this node can't revoke certificates\n    upgrade all nodes, then selvage cluster upgrade")
+                    "this node can't revoke certificates", remedy: "upgrade all nodes, then selvage cluster upgrade")
             }
             if answer.name == nil {
                 note("warning: the cluster has no record of this serial, so check it for typos")
@@ -108,24 +117,30 @@ extension ClusterCommand {
 
         private func revocation(of text: String) async throws -> RevocationRequest {
             // Send the certificate alone: the file may have its key too.
-            if let bytes = try? FileArgument.read(text) {
+            if let bytes = try? FileArgument.read(text, limit: 1 << 20) {
                 guard let certificate = try? Certificate(pem: String(decoding: bytes, as: UTF8.self)) else {
-                    throw Complaint("\(text): the file has no certificate\n    use the client's NAME.crt")
+                    throw Complaint("\(text): the file has no certificate", remedy: "use the client's NAME.crt")
                 }
                 return RevocationRequest(certificate: try certificate.pem())
+            }
+            if Files.size(text) > 1 << 20 {
+                throw Complaint("\(text): the file is too large for a certificate", remedy: "use the client's NAME.crt")
             }
             let named = (try await listClients() ?? []).filter { $0.name == text }
             let valid = named.filter { $0.revoked == nil }.map(\.serial)
             guard valid.count <= 1 else {
                 throw Complaint(
-                    "\(text) has \(valid.count) certificates\n    revoke each by its serial: \(valid.joined(separator: ", "))"
+                    "\(text) has \(valid.count) certificates",
+                    remedy: "revoke each by its serial: \(valid.joined(separator: ", "))"
                 )
             }
             if let serial = valid.first ?? named.first?.serial { return RevocationRequest(serial: serial) }
             // Serials have 127 random bits. A short one is a name such as "db", or a mistake.
             guard let serial = ClientRecord.serial(from: text), serial.count >= 24 else {
                 throw Complaint(
-                    "\(text): there is no such file, serial or client\n    selvage cluster certs lists the certificates; for one from before version 0.4, use its file or serial",
+                    "\(text): there is no such file, serial or client",
+                    remedy:
+                        "selvage cluster certs lists the certificates; for one from before version 0.4, use its file or serial",
                     ExitStatus.notFound)
             }
             return RevocationRequest(serial: serial)
@@ -168,6 +183,7 @@ extension ClusterCommand {
         }
 
         private func makeClient(_ name: String) async throws {
+            await client.warnOfUnknownTenant(in: role)
             let secret = try PrivateKey()
             let request = ClientCertificateRequest(
                 name: name, role: role, days: days,
@@ -226,7 +242,10 @@ extension ClusterCommand {
             @Option(
                 help: "The key's role: viewer, tenant:NAME or operator. If omitted, an existing key keeps its role.")
             var role = "viewer"
-            @Option(help: "Days until the key expires. Default: never.") var days: Int?
+            @Option(
+                help: "Days until the key expires. Default: the lifetime of the key that it replaces, or else never.")
+            var days: Int?
+            @Flag(help: "Create a key that never expires, even if it replaces one that does.") var permanent = false
             @Flag(help: "Replace the secret of an existing key without a prompt or warning.") var renew = false
             @Flag(
                 help:
@@ -236,6 +255,9 @@ extension ClusterCommand {
             @OptionGroup var client: ClientOptions
 
             func perform() async throws {
+                if permanent, days != nil {
+                    throw Complaint("--permanent can't be combined with --days", ExitStatus.usage)
+                }
                 let keys: [KeyAnswer] = try await client.value("GET", "/v1/cluster/keys")
                 let old = renew ? nil : keys.first { $0.name == name }
                 // The default role would let a tenant's key read all tenants.
@@ -244,9 +266,11 @@ extension ClusterCommand {
                 try confirm("Key \(name) exists. Replace it? The old secret will stop working.", old == nil)
                 // Prepared first, so that a failure here replaces no key.
                 var remote = token ? try await tokenWithoutKey() : nil
+                await client.warnOfUnknownTenant(in: role)
+                let days = days ?? (permanent ? nil : keys.first { $0.name == name }?.days)
                 let request = KeyRequest(name: name, role: role, days: days)
                 var key: KeyAnswer = try await client.value("POST", "/v1/cluster/keys", body: request)
-                if days == nil, keys.contains(where: { $0.name == name && $0.expires != nil }) {
+                if days == nil, !permanent, keys.contains(where: { $0.name == name && $0.expires != nil }) {
                     note("warning: unlike the old key, this one never expires; use --days to set an expiration")
                 }
                 if let old {
@@ -267,7 +291,8 @@ extension ClusterCommand {
                 let cluster: ClusterAnswer = try await client.value("GET", "/v1/cluster")
                 guard let active = known.authorities.first(where: { $0.state == AuthorityRecord.State.active.word })
                 else {
-                    throw Complaint("the cluster has no CA yet\n    try again in a moment", ExitStatus.unavailable)
+                    throw Complaint(
+                        "the cluster has no CA yet", remedy: "try again in a moment", ExitStatus.unavailable)
                 }
                 let voters = cluster.nodes.filter { $0.wanted == NodeRecord.Role.voter.word }.prefix(
                     ServerChoice.maxAddresses)
@@ -290,5 +315,38 @@ extension ClusterCommand {
                 try output.show(["deleted": name]) { note("key \(name) was deleted") }
             }
         }
+    }
+}
+
+/// The words `create`, `list` and `delete`, which all kinds of credentials accept.
+struct CredentialAction: ParsableArguments {
+    enum Verb: String, CaseIterable, ExpressibleByArgument { case create, list, delete }
+
+    @Argument(help: .init("What to do.", valueName: "action")) var verb: Verb?
+    @Argument(help: "The credential to create or delete.") var name: String?
+
+    func validate() throws {
+        if verb == .list, name != nil { throw ValidationError("list takes no name") }
+    }
+
+    /// `nil` if the command line has another verb.
+    func name(for wanted: Verb) throws -> String? {
+        guard verb == wanted else { return nil }
+        guard let name else { throw Complaint("\(wanted.rawValue) needs a name", ExitStatus.usage) }
+        return name
+    }
+}
+
+extension ClientOptions {
+    /// A credential may come before its tenant, so this is no error.
+    fileprivate func warnOfUnknownTenant(in role: String) async {
+        guard case .tenant(let name)? = AccessRole(role),
+            let known = try? await Objects.list(self, TenantSettings.kind, [("stale", "true")]).compactMap({
+                $0["name"]?.text
+            }),
+            !known.contains(name)
+        else { return }
+        let hint = known.isEmpty ? "" : "; " + suggestion(name, Array(known.prefix(20)))
+        note("warning: there is no tenant \(name) yet\(hint)")
     }
 }

@@ -96,7 +96,8 @@ extension ClusterCommand {
             }
             if encrypt, existing.encryptedZones == nil {
                 throw Complaint(
-                    "--encrypt: cluster \(cluster) exists without encryption\n    apply a manifest with encrypt: true")
+                    "--encrypt: cluster \(cluster) exists without encryption",
+                    remedy: "apply a manifest with encrypt: true")
             }
             try output.show(SetupResult(cluster: cluster, id: existing.cluster, node: node.name, changed: false)) {
                 print("unchanged: \(node.name) has already bootstrapped cluster \(cluster)")
@@ -109,25 +110,30 @@ extension ClusterCommand {
             commandName: "token", abstract: "Create, list or revoke join tokens.",
             discussion: """
                     selvage cluster token
-                    selvage cluster token --uses 20 --ttl 1d --role learner
-                    selvage cluster token --delete 5f3a9c01
+                    selvage cluster token create --uses 20 --ttl 1d --role learner
+                    selvage cluster token list
+                    selvage cluster token delete 5f3a9c01
                 """)
         @OptionGroup var output: OutputOptions
+        @OptionGroup var action: CredentialAction
         @Option(help: "How long the token is valid, such as 90s, 10m, 1h or 2d.") var ttl = "1h"
         @Option(help: "Role of the new node: voter, learner, or auto (voter until the cluster has five voters).")
         var role = "auto"
         @Option(help: "How many nodes may join with the token.") var uses = 1
-        @Flag(help: "List the existing join tokens.") var list = false
-        @Option(help: "Revoke a join token. Pass its ID or the full token.") var delete: String?
+        @Flag(help: "Same as list.") var list = false
+        @Option(help: "Same as delete: revoke a join token. Pass its ID or the full token.") var delete: String?
         @OptionGroup var client: ClientOptions
 
         func perform() async throws {
-            if let delete {
+            if action.verb == .create, action.name != nil {
+                throw Complaint("join tokens have no names", ExitStatus.usage)
+            }
+            if let delete = try action.name(for: .delete) ?? delete {
                 try await client.call(
                     "DELETE", "/v1/cluster/tokens/\(percentEncoded(Founding.Token(delete)?.id ?? delete))")
                 return
             }
-            if list {
+            if list || action.verb == .list {
                 let tokens: [TokenAnswer] = try await client.value("GET", "/v1/cluster/tokens")
                 try output.show(tokens) {
                     output.table(
@@ -234,7 +240,8 @@ extension ClusterCommand {
                 note("warning: the cluster didn't confirm the membership, so only local files were checked")
             case .removed:
                 throw Complaint(
-                    "\(node.name) was removed from the cluster\n    stop its node, delete \(node.data), and join with a new token"
+                    "\(node.name) was removed from the cluster",
+                    remedy: "stop its node, delete \(node.data), and join with a new token"
                 )
             case .otherAuthority:
                 throw node.mismatch("belongs to another cluster than the token, or the CA was rotated")

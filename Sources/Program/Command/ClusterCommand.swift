@@ -251,7 +251,7 @@ extension ClusterAnswer {
     func node(named name: String) throws -> NodeAnswer {
         if let node = nodes.first(where: { $0.name == name }) { return node }
         throw Complaint(
-            "\(name): there is no such node\n    the nodes are \(nodes.map(\.name).joined(separator: ", "))",
+            "\(name): there is no such node", remedy: "the nodes are \(nodes.map(\.name).joined(separator: ", "))",
             ExitStatus.notFound)
     }
 }

@@ -16,7 +16,8 @@ package enum Commands {
         TopologyCommand.self,
     ]
     package static let why: [any ParsableCommand.Type] = [
-        ConsoleCommand.self, ObserveCommand.self, CaptureCommand.self, ReachCommand.self, TraceCommand.self,
+        ConsoleCommand.self, ObserveCommand.self, CaptureCommand.self, ReachCommand.self, SuggestCommand.self,
+        TraceCommand.self,
         FlowsCommand.self,
         StateCommand.self, RulesCommand.self, DatapathCommand.self,
         TunnelsCommand.self, BGPCommand.self, StatusCommand.self, DoctorCommand.self, LogLevelCommand.self,
@@ -30,6 +31,12 @@ package enum Commands {
     /// Runs the supervisor of a lab and exits, if the arguments name it. Call this before the first `await`.
     package static func superviseLab(if arguments: ArraySlice<String>) {
         if arguments.starts(with: ["lab", "supervise"]) { LabCommand.Supervise.main(Array(arguments.dropFirst(2))) }
+    }
+
+    /// Returns the arguments to parse, and arranges that a failed write to standard output fails the command.
+    package static func prepare(_ arguments: [String]) -> [String] {
+        StandardOutput.checkAtExit()
+        return PackedArguments.pack(arguments)
     }
 
     /// Exits like `ParsableCommand.exit(withError:)`, but hides secrets in the arguments that the message quotes.

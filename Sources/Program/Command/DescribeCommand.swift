@@ -42,7 +42,7 @@ struct DescribeCommand: ReportingCommand {
             whole[part.plural] = .array(try await Objects.list(client, part, query + [(filter, name)]))
         }
         try output.show(whole) {
-            for line in object.yamlLines { print(line) }
+            for line in (output.format == .wide ? object : Self.readable(object)).yamlLines { print(line) }
             if let status { output.details(status) }
             for part in parts {
                 let items = whole[part.plural]?.items ?? []
@@ -50,6 +50,13 @@ struct DescribeCommand: ReportingCommand {
                 if !items.isEmpty { output.table(part, items) }
             }
         }
+    }
+
+    /// The name comes first, and the cluster's internal numbers are left to `-o wide`.
+    private static func readable(_ object: Value) -> Value {
+        let members = object.members.filter { !["floodKey", "tunnelKey", "entryPort"].contains($0.key) }
+        let first = ["name", "description"].compactMap { key in members.first { $0.key == key } }
+        return Value(.object(first + members.filter { !first.contains($0) }))
     }
 
     /// `nil` if the node is too old, or lacks the port. The request for the object then tells which.

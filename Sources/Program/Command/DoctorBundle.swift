@@ -63,10 +63,10 @@ struct DoctorBundle {
     }
 
     private static var versions: String {
-        let system = (shortText(of: "/etc/os-release") ?? "").split(separator: "\n").filter {
+        let system = (Files.text(of: "/etc/os-release") ?? "").split(separator: "\n").filter {
             $0.hasPrefix("PRETTY_NAME")
         }
-        let lines = ["selvage \(Founding.version)", shortText(of: "/proc/version") ?? "", rfc3339(wallSeconds())]
+        let lines = ["selvage \(Founding.version)", Files.text(of: "/proc/version") ?? "", rfc3339(wallSeconds())]
         return (lines + system.map(String.init)).joined(separator: "\n")
     }
 

@@ -135,7 +135,7 @@ struct DoctorCommand: ReportingCommand {
     private func thisHost() async throws -> Patient {
         let directory = NodeDirectory(data ?? NodeDirectory.standard)
         if access(directory.path, X_OK) != 0, errno == EACCES {
-            throw Complaint("\(directory.path): permission denied\n    sudo selvage doctor")
+            throw Complaint("\(directory.path): permission denied", remedy: "sudo selvage doctor")
         }
         let isInUse = await Blocking.run(seconds: DoctorLimits.diskSeconds) { directory.isInUse } ?? true
         var absence: Absence.Cause?

@@ -52,7 +52,7 @@ struct DrainCommand: ReportingCommand {
         if !dryRun { try await Self.set(host, isDrained: true, client) }
         guard let before else {
             let state = dryRun ? "" : " is marked as drained, but"
-            throw Complaint("\(host)\(state) doesn't report its roles\n    check its node with selvage status")
+            throw Complaint("\(host)\(state) doesn't report its roles", remedy: "check its node with selvage status")
         }
         var after = before
         if dryRun { after.roles.removeAll(where: \.canMove) } else { after = try await awaitHandOver() }

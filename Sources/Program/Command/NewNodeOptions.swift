@@ -50,7 +50,7 @@ struct NewNodeOptions: ParsableArguments {
                 + others.prefix(8).map { "; \($0.link) has \($0.own)" }.joined()
             guard mayComeLater, !all.contains(where: { $0.network.contains(wanted) }) else {
                 throw Complaint(
-                    "\(reason)\n    correct it, or add --any-address if the host is behind NAT or gets it later")
+                    "\(reason)", remedy: "correct it, or add --any-address if the host is behind NAT or gets it later")
             }
             note("warning: \(reason)")
             try confirm("Use it anyway?", false)
@@ -67,7 +67,8 @@ struct NewNodeOptions: ParsableArguments {
         guard candidates.count == 1, let only = candidates.first else {
             let found = candidates.prefix(8).map { "\($0.own) on \($0.link)" }.joined(separator: ", ")
             throw Complaint(
-                "can't choose an address: this host has \(found.isEmpty ? "no usable one" : found)\n    pass --address",
+                "can't choose an address: this host has \(found.isEmpty ? "no usable one" : found)",
+                remedy: "pass --address",
                 ExitStatus.usage)
         }
         note("using address \(only.own) of \(only.link); pass --address to override")
@@ -96,7 +97,8 @@ struct NewNodeOptions: ParsableArguments {
 
     func mismatch(_ difference: String) -> Complaint {
         Complaint(
-            "\(data): the existing node \(difference)\n    correct the command; or remove that node from its cluster, and delete the directory"
+            "\(data): the existing node \(difference)",
+            remedy: "correct the command; or remove that node from its cluster, and delete the directory"
         )
     }
 

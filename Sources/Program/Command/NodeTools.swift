@@ -52,7 +52,7 @@ struct TraceCommand: ReportingCommand {
 
     private func show(_ answer: TraceAnswer) {
         print("\(answer.host)  revision \(answer.revision)")
-        var steps = answer.steps.map { [pad($0[0], 6), $0[1], $0[2]] }
+        var steps = answer.steps.map { [pad($0.stage, 6), $0.object, $0.text] }
         for (place, origin) in zip(steps.indices, answer.origins ?? []) where !origin.isEmpty && output.format != .wide
         { steps[place][1] = origin }
         for line in Columns.lines(steps, width: output.width.map { $0 - 2 }) { print("  " + line) }

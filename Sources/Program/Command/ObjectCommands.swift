@@ -4,6 +4,7 @@ import ArgumentParser
 import Client
 import Editing
 import Fields
+import Glibc
 import Manifest
 import Topology
 
@@ -34,6 +35,14 @@ struct ForceOption: ParsableArguments {
     var query: [(String, String)] { force ? [("force", "true")] : [] }
 }
 
+/// The options that override the safeguards of a change that may delete ports.
+struct OverrideOptions: ParsableArguments {
+    @OptionGroup var forcing: ForceOption
+    @Flag(help: "Allow deleting ports that are in use, even in a protected tenant.") var allowDisconnect = false
+
+    var query: [(String, String)] { forcing.query + given(["allowDisconnect": allowDisconnect ? true : nil]) }
+}
+
 /// `selvage delete`.
 struct DeleteCommand: ReportingCommand {
     static let configuration = CommandConfiguration(
@@ -41,33 +50,57 @@ struct DeleteCommand: ReportingCommand {
         discussion: """
                 selvage delete port shop/lan/vm
                 selvage delete bridge shop/lan --cascade --dry-run
+                selvage delete tenant shop --all
 
             \(ExitStatus.help)
             """)
     @OptionGroup var output: OutputOptions
     @OptionGroup var waiting: WaitOptions
-    @OptionGroup var forcing: ForceOption
+    @OptionGroup var forcing: OverrideOptions
     @Argument(help: "The object kind, such as bridge, router or port.", completion: .objectKinds) var kind: String
-    @Argument(help: "The name of the object.", completion: .objectNames) var name: String
+    @Argument(help: "The name of the object, or a unique suffix.", completion: .objectNames) var name: String
     @Flag(help: "Also delete dependent objects: ports, and the other ends of links.") var cascade = false
-    @Flag(help: "Show the changes without applying them.") var dryRun = false
+    @Flag(help: "For a tenant: delete all of its objects. Otherwise only its limits and timeouts are deleted.")
+    var all = false
+    @Flag(name: .shortAndLong, help: "Don't ask before disconnecting workloads.") var yes = false
+    @OptionGroup var preview: DryRunOptions
     @OptionGroup var client: ClientOptions
 
     func perform() async throws {
         let kind = try Objects.kind(kind)
-        if dryRun {
-            let plan = try await client.edit(
-                .delete, kind, try Objects.name(name, of: kind), ["cascade": .boolean(cascade)],
-                query: [("dryRun", "true")] + forcing.query)
-            return try output.show(plan) { Plans.show(plan) }
+        if all, kind.layout != .inTenant { throw Complaint("--all is only for tenants", ExitStatus.usage) }
+        let name = try await Objects.resolve(name, of: kind, client)
+        func edit(_ query: [(String, String)]) async throws -> PlanAnswer {
+            let cascades = kind.layout == .inTenant ? all : cascade
+            return try await client.edit(
+                .delete, kind, name, ["cascade": .boolean(cascades)], query: query + forcing.query)
+        }
+        // The deletion itself explains any error better.
+        if !preview.dryRun, !yes, !forcing.allowDisconnect, isatty(STDIN_FILENO) == 1, isatty(STDOUT_FILENO) == 1,
+            let plan = try? await edit([("dryRun", "true"), ("impact", "false")]), let ports = plan.disconnects,
+            plan.isProtected != true
+        {
+            try confirm(
+                "This disconnects \(ports.prefix(5).joined(separator: ", "))\(ports.count > 5 ? " and more" : ""). Continue?",
+                false)
+        }
+        if preview.dryRun || all {
+            let plan = try await edit(preview.query + waiting.query)
+            try output.show(plan) { Plans.show(plan) }
+            return try waiting.report(plan.wait)
         }
         let query = waiting.query + forcing.query + (cascade ? [("cascade", "true")] : [])
         let answer: ChangeAnswer = try await client.value(
-            "DELETE", "/v1/\(kind.plural)/\(percentEncoded(try Objects.name(name, of: kind)))", query: query)
+            "DELETE", "/v1/\(kind.plural)/\(percentEncoded(name))", query: query)
         try output.show(answer) {
             print("\(kind.name) \(name) was deleted, revision \(answer.revision)")
             for dependent in answer.dependents ?? [] { print("  also deleted: \(dependent)") }
+            Plans.showDisconnected(answer.disconnects, by: answer.revision)
+            if kind.layout == .inTenant {
+                note("its networks remain: selvage delete tenant \(name) --all deletes them")
+            }
         }
+        for line in answer.note?.split(separator: "\n") ?? [] { note(String(line)) }
         try waiting.report(answer.wait)
     }
 }
@@ -94,7 +127,7 @@ struct ExportCommand: ReportingCommand {
                 "warning: this is too large for selvage apply: use --tenant for each tenant, or selvage cluster snapshot save"
             )
         }
-        guard output.format == .json else { return printVerbatim(text, terminator: "") }
+        guard output.format == .json else { return printVerbatim(ManifestWriter.compacting(text), terminator: "") }
         try output.show(YAMLReader.parse(text, file: "export", isBounded: false)) {}
     }
 }

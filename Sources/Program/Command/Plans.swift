@@ -17,13 +17,18 @@ enum Plans {
         if let seconds = plan.confirmSeconds {
             print("the change will be rolled back in \(seconds) s, unless you run: selvage confirm \(plan.revision)")
         }
-        guard let ports = plan.disconnects else { return }
-        let names = ports.prefix(20).joined(separator: ", ") + (ports.count > 20 ? " and \(ports.count - 20) more" : "")
-        print("\(plan.applied ? "disconnected" : "would disconnect"): \(names)")
-        if plan.applied { print("to reconnect: selvage undo \(plan.revision)") }
+        showDisconnected(plan.disconnects, by: plan.applied ? plan.revision : nil)
         if plan.isProtected == true {
-            print("the tenant is protected: apply needs --allow-disconnect, or --merge for a fragment")
+            print("the tenant is protected: this needs --allow-disconnect; to apply a fragment, use --merge")
         }
+    }
+
+    /// - Parameter revision: `nil` for a dry run.
+    static func showDisconnected(_ ports: [String]?, by revision: UInt64?) {
+        guard let ports else { return }
+        let names = ports.prefix(20).joined(separator: ", ") + (ports.count > 20 ? " and \(ports.count - 20) more" : "")
+        print("\(revision == nil ? "would disconnect" : "disconnected"): \(names)")
+        if let revision { print("to reconnect: selvage undo \(revision)") }
     }
 
     private static func show(_ impact: Impact) {
@@ -42,12 +47,21 @@ enum Plans {
         for gap in impact.gaps { print("incomplete: \(gap)") }
     }
 
+    private static let maxChanges = 50
+
     /// One line for each object. A single change is on the same line; several changes follow below.
     static func lines(_ items: [PlanAnswer.Item]) -> [String] {
         let signs = ["create": "+", "update": "~", "delete": "-", "event": "*"]
         let kinds = Columns.width(items.map(\.kind), least: 7)
         let names = items.map { $0.name.count }.max() ?? 0
-        return items.flatMap { item -> [String] in
+        return items.flatMap { whole -> [String] in
+            var item = whole
+            if item.changes.count > 2 * maxChanges {
+                item.changes =
+                    item.changes.prefix(maxChanges) + [
+                        "\(item.changes.count - maxChanges) more changes, which --json lists"
+                    ]
+            }
             let line = "\(signs[item.action] ?? "?") \(pad(item.kind, kinds))\(pad(item.name, names))"
             if item.action == "update", item.changes.count > 1 {
                 return [line] + item.changes.map { "            \($0)" }

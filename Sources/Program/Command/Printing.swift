@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
+import CLinux
 import Glibc
 import Linux
+import Synchronization
 import Wire
 
 /// Prints one line, with control characters escaped.
@@ -24,5 +26,25 @@ func note(lines text: TerminalText, terminator: String = "\n") {
 
 /// Writes without a buffer and without escaping. Returns false if that fails, as when the reader of a pipe has ended.
 func writeOut(_ bytes: [UInt8], to descriptor: Int32 = STDOUT_FILENO) -> Bool {
-    (try? writeAll(bytes, to: descriptor, name: "the output")) != nil
+    do { try writeAll(bytes, to: descriptor, name: "the output") } catch {
+        if descriptor == STDOUT_FILENO { StandardOutput.hasFailed.store(true, ordering: .relaxed) }
+        return false
+    }
+    return true
+}
+
+/// Makes every command fail if its output is incomplete.
+enum StandardOutput {
+    fileprivate static let hasFailed = Atomic(false)
+
+    static func checkAtExit() {
+        atexit {
+            guard cl_flush_stdout() != 0 || StandardOutput.hasFailed.load(ordering: .relaxed) else { return }
+            // A reader such as `head` may stop early.
+            var status = stat()
+            if fstat(STDOUT_FILENO, &status) == 0, [S_IFIFO, S_IFSOCK].contains(status.st_mode & S_IFMT) { return }
+            note(lines: "can't write to standard output, so the output is incomplete\n    check the free disk space")
+            _exit(CommandLine.arguments.dropFirst().first == "diff" ? ExitStatus.trouble : ExitStatus.failed)
+        }
+    }
 }

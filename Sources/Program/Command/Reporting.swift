@@ -2,14 +2,15 @@
 import ArgumentParser
 import Client
 import Glibc
+import Wire
 
 /// An error of a command, printed as is.
-struct Complaint: Error, CustomStringConvertible {
-    var description: String
+struct Complaint: ExplainedError {
+    let explanation: Explanation
     var status: Int32
 
-    init(_ text: TerminalText, _ status: Int32 = ExitStatus.failed) {
-        description = text.description
+    init(_ reason: TerminalText, remedy: TerminalText? = nil, _ status: Int32 = ExitStatus.failed) {
+        explanation = Explanation(reason.description, remedy?.description)
         self.status = status
     }
 }

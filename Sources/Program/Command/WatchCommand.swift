@@ -54,7 +54,7 @@ struct WatchCommand: ReportingCommand {
             throw ExitCode(ExitStatus.conflict)
         case "unauthorized":
             throw Complaint(
-                "the watch ended: the key or certificate is no longer valid\n    ask an operator for a new one")
+                "the watch ended: the key or certificate is no longer valid", remedy: "ask an operator for a new one")
         case "put", "delete":
             if output.format == .json { return try say(data) }
             let object = try Value(json: Array(data.utf8))

@@ -2,6 +2,7 @@
 import FoundationEssentials
 import Glibc
 import Linux
+import Wire
 
 /// Writes and removes an installation's files.
 struct FileTree {
@@ -56,7 +57,7 @@ struct FileTree {
                 unlink(draft(file))
                 removeEmptyDirectories(above: file.path)
             }
-            throw InstallError("\(error)", "nothing was changed; fix that, or choose another --prefix")
+            throw Explanation("\(error)", "nothing was changed; fix that, or choose another --prefix")
         }
         for file in files where rename(draft(file), root + file.path) < 0 {
             throw SystemError(errno, "replace \(root + file.path)")

@@ -2,6 +2,7 @@
 import CInstaller
 import Glibc
 import Linux
+import Wire
 
 /// The service manager that runs the node.
 enum InitSystem {
@@ -60,7 +61,7 @@ enum InitSystem {
 
     private func run(_ command: String...) throws {
         if SystemProgram.succeeds(command, showsErrors: true) { return }
-        throw InstallError(
+        throw Explanation(
             "\(command.joined(separator: " ")) failed",
             self == .systemd ? "see journalctl -u selvage" : "see /var/log/selvage.log")
     }

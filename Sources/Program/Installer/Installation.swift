@@ -1,13 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import Glibc
 import Linux
-
-/// Why an installation can't be changed, and what to do about it.
-struct InstallError: Error, CustomStringConvertible {
-    let description: String
-
-    init(_ cause: String, _ remedy: String) { description = "\(cause)\n    \(remedy)" }
-}
+import Wire
 
 /// Selvage on a host without a package: installs, upgrades and removes its files and its service.
 package struct Installation {
@@ -31,7 +25,7 @@ package struct Installation {
     ///   - root: a staging directory, or empty.
     package init(prefix: String?, root: String, filesOnly: Bool, completions: Completions) throws {
         let isHost = root.isEmpty || (try? realPath(root)) == "/"
-        if isHost, geteuid() != 0 { throw InstallError("this command needs root", "run it with sudo") }
+        if isHost, geteuid() != 0 { throw Explanation("this command needs root", "run it with sudo") }
         self.completions = completions
         tree = FileTree(root: isHost ? "" : root)
         initSystem = isHost ? .ofHost : .systemd
@@ -44,7 +38,7 @@ package struct Installation {
             guard prefix.hasPrefix("/"), !prefix.contains("/.."),
                 prefix.allSatisfy({ $0.isASCII && ($0.isLetter || $0.isNumber || "/._+-".contains($0)) })
             else {
-                throw InstallError("--prefix can't be used", "give an absolute path of letters, digits and . _ + -")
+                throw Explanation("--prefix can't be used", "give an absolute path of letters, digits and . _ + -")
             }
             self.prefix = prefix.split(separator: "/").map { "/" + $0 }.joined()
         } else if let servicePrefix, !isPackaged(serviceFile) {
@@ -59,7 +53,7 @@ package struct Installation {
     }
 
     private var servicePrefix: String? {
-        shortText(of: tree.root + serviceFile, atMost: 1 << 16).flatMap(InitSystem.prefix)
+        Files.text(of: tree.root + serviceFile, limit: 1 << 16).flatMap(InitSystem.prefix)
     }
 
     /// False for a node whose binary has been replaced since its start.
@@ -76,7 +70,7 @@ package struct Installation {
 
     package func install(version: String, isDryRun: Bool, report: (String) -> Void) throws {
         if let owned = [program, serviceFile, "/usr/bin/selvage"].first(where: isPackaged) {
-            throw InstallError(
+            throw Explanation(
                 "\(owned) belongs to a package", "upgrade that package, or remove it first; nothing was changed")
         }
         let earlierPrefix = servicePrefix
@@ -96,7 +90,7 @@ package struct Installation {
         if restarts { try initSystem.restartService() }
         // Only systemd waits until the node runs.
         if restarts, initSystem == .systemd, !isProgramRunning {
-            throw InstallError(
+            throw Explanation(
                 "the files are installed, but the service doesn't run \(program)",
                 "correct its ExecStart: see systemctl cat selvage")
         }
@@ -124,7 +118,7 @@ package struct Installation {
         let files = found.filter { !$0.isConfiguration || tree.isCurrent($0) }
         if files.isEmpty {
             if isPackaged(serviceFile) {
-                throw InstallError("Selvage was installed as a package", "remove it with the package manager")
+                throw Explanation("Selvage was installed as a package", "remove it with the package manager")
             }
             return report("selvage isn't installed in \(prefix)")
         }
@@ -153,7 +147,7 @@ package struct Installation {
     }
 
     private var nodeOptions: [String] {
-        let lines = (shortText(of: InstalledFile.options, atMost: 1 << 16) ?? "").split(whereSeparator: \.isNewline)
+        let lines = (Files.text(of: InstalledFile.options, limit: 1 << 16) ?? "").split(whereSeparator: \.isNewline)
         let value = lines.last { $0.hasPrefix("OPTIONS=") }?.dropFirst("OPTIONS=".count) ?? ""
         return value.filter { $0 != "\"" && $0 != "'" }.split(whereSeparator: \.isWhitespace).map(String.init)
     }

@@ -4,6 +4,7 @@ import FoundationEssentials
 import Glibc
 import Linux
 import Topology
+import Wire
 
 /// The directory of a lab, and the paths in it.
 package struct LabDirectory: Sendable {
@@ -126,9 +127,8 @@ package struct LabDirectory: Sendable {
 }
 
 /// An error of a lab command.
-package struct LabError: Error, Sendable, CustomStringConvertible {
-    /// The reason, and the remedy on the next line.
-    package let description: String
+package struct LabError: ExplainedError, Sendable {
+    package let explanation: Explanation
 
-    package init(_ reason: String, _ remedy: String) { description = "\(reason)\n    \(remedy)" }
+    package init(_ reason: String, _ remedy: String) { explanation = Explanation(reason, remedy) }
 }

@@ -1,10 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
+import Wire
 
 /// Something that failed and is tried again, after a pause that doubles with each failure.
 package struct Retry: Sendable {
     /// The last failure.
     package let reason: String
-    private let pause: Duration
+    private let backoff: Backoff<Duration>
     /// When the next attempt is due.
     let due: ContinuousClock.Instant
 
@@ -17,8 +18,9 @@ package struct Retry: Sendable {
     ///   - longest: limit of the pause.
     package init(_ reason: String, after last: Retry?, longest: Duration, now: ContinuousClock.Instant) {
         self.reason = reason
-        pause = last.map { min($0.pause * 2, longest) } ?? Self.firstPause
-        due = now + pause
+        var backoff = last?.backoff ?? Backoff(min(Self.firstPause, longest)...longest)
+        due = now + backoff.next()
+        self.backoff = backoff
     }
 
     /// Whether it is time for the next attempt.

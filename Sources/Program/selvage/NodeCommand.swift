@@ -9,6 +9,7 @@ import Manifest
 import Node
 import Store
 import Synchronization
+import Wire
 
 /// `selvage node`: runs the node of this host.
 struct NodeCommand: AsyncParsableCommand {
@@ -70,8 +71,9 @@ struct NodeCommand: AsyncParsableCommand {
         service.startReportingCrashes(format: logFormat, countedIn: NodeDirectory(data).crashesFile)
         try await reporting {
             do { try await serve(service) } catch  where service.isPresent || logFormat == .json {
-                Log.node.error("\(error)")
-                service.notify("STATUS=" + "\(error)".split(separator: "\n    ").joined(separator: "; "))
+                let line = Explanation(of: error).line
+                Log.node.error("\(line)")
+                service.notify("STATUS=" + line)
                 // Another directory may be on a disk that is mounted later.
                 throw service.isPresent && data == NodeDirectory.standard && !NodeDirectory(data).isInUse
                     ? ExitCode(ServiceManager.notConfigured) : .failure

@@ -49,7 +49,7 @@ struct Selvage: AsyncParsableCommand {
             Commands.exit(self, with: ValidationError(message))
         }
         do {
-            var command = try await asyncParseAsRoot(nil)
+            var command = try await asyncParseAsRoot(Commands.prepare(Array(CommandLine.arguments.dropFirst())))
             if var command = command as? any AsyncParsableCommand { try await command.run() } else { try command.run() }
         } catch { Commands.exit(self, with: error) }
     }

@@ -350,3 +350,9 @@ void cl_limit_heaps(int count, int spare)
     mallopt(M_MMAP_THRESHOLD, spare);
     mallopt(M_TRIM_THRESHOLD, spare);
 }
+
+int cl_copy_descriptor(int pidfd, int descriptor)
+{
+    long copy = syscall(SYS_pidfd_getfd, pidfd, descriptor, 0);
+    return copy < 0 ? -errno : (int)copy;
+}

@@ -11,6 +11,7 @@
 #include <pthread.h>
 #include <sched.h>
 #include <signal.h>
+#include <stdio.h>
 #include <string.h>
 #include <sys/epoll.h>
 #include <sys/eventfd.h>
@@ -221,3 +222,8 @@ void cl_pause(uint64_t nanoseconds)
 }
 
 void cl_thread_join(uint64_t thread) { pthread_join((pthread_t)thread, NULL); }
+
+int cl_flush_stdout(void)
+{
+    return fflush(stdout) != 0 || ferror(stdout);
+}

@@ -13,7 +13,7 @@ struct HostSettings {
 
     init(file: String) {
         self.file = file
-        turnedOn = Set((shortText(of: file) ?? "").split(separator: "\n").map(String.init))
+        turnedOn = Set((Files.text(of: file) ?? "").split(separator: "\n").map(String.init))
     }
 
     private static func forwarding(_ family: AddressFamily) -> String { "net/\(family)/conf/all/forwarding" }
@@ -104,7 +104,7 @@ struct HostSettings {
                 setSysctl(name, "1")
                 turnedOn.insert(name)
             }
-            if owner(family) == nil { throw HostTool.Failure(description: "/proc/sys/\(name) can't be set") }
+            if owner(family) == nil { throw Explanation("/proc/sys/\(name) can't be set") }
         }
         // IPv4 asks the link that a packet arrives by.
         for nic in state.exits[.ipv4] ?? []

@@ -2,14 +2,10 @@
 import CLinux
 import Glibc
 import Linux
+import Wire
 
 /// Runs `nft` and `iptables`. Input and output are files in memory, so a full disk doesn't matter.
 package struct HostTool: Sendable {
-    /// A program that is missing, hangs or fails.
-    package struct Failure: Error, CustomStringConvertible {
-        package let description: String
-    }
-
     /// Seconds after which a run counts as hanging, and after which it is killed.
     package static let slowSeconds: UInt64 = 5
     private static let timeoutSeconds: UInt64 = 60
@@ -30,16 +26,16 @@ package struct HostTool: Sendable {
     package func run(_ words: [String], input: String = "") throws -> String {
         let name = words[0]
         guard let program = SystemProgram.path(name) else {
-            throw Failure(description: "\(name) isn't installed (package \(name == "nft" ? "nftables" : "iptables"))")
+            throw Explanation("\(name) isn't installed (package \(name == "nft" ? "nftables" : "iptables"))")
         }
         let files = try [input, "", ""].map(Self.file)
         defer { withExtendedLifetime(files) {} }
         let spawn = Spawn(
             program: program, arguments: words, input: files[0].number, output: files[1].number, error: files[2].number)
-        guard let status = wait(for: try spawn.start(), name) else { throw Failure(description: "\(name) didn't exit") }
+        guard let status = wait(for: try spawn.start(), name) else { throw Explanation("\(name) didn't exit") }
         if status == 0 { return Self.text(of: files[1], atMost: Self.outputBytes) }
         let lines = Self.text(of: files[2], atMost: Self.complaintBytes).split(separator: "\n").prefix(2)
-        throw Failure(description: "\(name) failed: \(lines.joined(separator: "; ").prefix(Self.complaintBytes))")
+        throw Explanation("\(name) failed: \(lines.joined(separator: "; ").prefix(Self.complaintBytes))")
     }
 
     /// Whether systemd is shutting the host down or rebooting it.

@@ -85,8 +85,8 @@ struct PairWriter {
             try route.setRoute(to: .all(gateway.family), via: gateway, on: pair.name, table: egress.mark)
             guard route.route(to: gateway, mark: egress.mark)?.links != [index] else { continue }
             let rule = state.routingRules.first { $0.family == gateway.family && $0.precedesAll }
-            throw HostTool.Failure(
-                description: rule.map { "the routing rule \"\($0)\" diverts its packets, and needs a priority above 2" }
+            throw Explanation(
+                rule.map { "the routing rule \"\($0)\" diverts its packets, and needs a priority above 2" }
                     ?? "its route has no effect")
         }
         return !missing.isEmpty

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import Netlink
+import Wire
 
 /// Keeps the node's routing rules in force. With hundreds of them, they are read and compared only after a change.
 struct RoutingRuleWriter {
@@ -27,7 +28,7 @@ struct RoutingRuleWriter {
         for rule in wanted where !present.contains(rule) { try route.add(rule) }
         for rule in present.subtracting(wanted) { try route.remove(rule) }
         guard try read(route).own == Set(wanted) else {
-            throw HostTool.Failure(description: "another program keeps changing the node's routing rules")
+            throw Explanation("another program keeps changing the node's routing rules")
         }
         (written, isVerified) = (wanted, true)
         if present.isSuperset(of: before) { return nil }

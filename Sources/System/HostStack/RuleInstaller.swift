@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import Linux
 import Netlink
+import Wire
 
 /// Installs a ``RuleSet``, and notices any change that another program makes to it.
 struct RuleInstaller {
@@ -56,7 +57,7 @@ struct RuleInstaller {
         let found = try snapshots()
         guard rules.matches(found) else {
             suspects.formUnion(monitor?.authors() ?? [])
-            throw HostTool.Failure(description: "another program keeps changing the table \(RuleSet.packetTable)")
+            throw Explanation("another program keeps changing the table \(RuleSet.packetTable)")
         }
         installed = (rules, found)
     }

@@ -10,7 +10,7 @@ package enum SavedRuleset {
     /// file unless these exist.
     package static func check() -> (conflict: HostConflict, breaksBoot: Bool)? {
         for file in files {
-            let text = "\n" + (shortText(of: file, atMost: 16 << 20) ?? "")
+            let text = "\n" + (Files.text(of: file, limit: 16 << 20) ?? "")
             let breaksBoot = text.withCString { strstr($0, "\ntable netdev selvage") != nil }
             guard breaksBoot || text.withCString({ strstr($0, "\ntable inet selvage_") != nil }) else { continue }
             let effect =

@@ -24,6 +24,6 @@ package struct InterfaceMark: Sendable {
 
 /// Hash of the kernel's boot ID.
 private let bootMark: UInt32 = {
-    let id = shortText(of: "/proc/sys/kernel/random/boot_id") ?? ""
+    let id = Files.text(of: "/proc/sys/kernel/random/boot_id") ?? ""
     return id.utf8.reduce(0x811c_9dc5) { ($0 ^ UInt32($1)) &* 0x0100_0193 }
 }()

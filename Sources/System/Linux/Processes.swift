@@ -14,7 +14,7 @@ package struct RunningProcess: Sendable {
     ///
     /// - Parameter protocol: such as `NETLINK_GENERIC`.
     package static func withNetlinkPort(_ port: UInt32, protocol: Int32) -> RunningProcess? {
-        let table = shortText(of: "/proc/thread-self/net/netlink", atMost: 1 << 20) ?? ""
+        let table = Files.text(of: "/proc/thread-self/net/netlink", limit: 1 << 20) ?? ""
         guard let inode = inode(ofPort: port, protocol: `protocol`, in: table) else { return nil }
         return all.first { process in
             numbers(in: "/proc/\(process.pid)/fd").contains {
@@ -58,7 +58,7 @@ package struct RunningProcess: Sendable {
 
     /// Name of the program that it runs, at most 15 bytes; `nil` if there is no such process, or only a zombie.
     package var name: String? {
-        guard let text = shortText(of: "/proc/\(pid)/stat"), let start = text.firstIndex(of: "("),
+        guard let text = Files.text(of: "/proc/\(pid)/stat"), let start = text.firstIndex(of: "("),
             let end = text.lastIndex(of: ")"), start < end
         else { return nil }
         // "42 (a name) S ...": the name may contain any character.
@@ -68,13 +68,13 @@ package struct RunningProcess: Sendable {
 
     /// The user who started it; `nil` if there is no such process.
     package var realUser: UInt32? {
-        let line = shortText(of: "/proc/\(pid)/status")?.split(separator: "\n").first { $0.hasPrefix("Uid:") }
+        let line = Files.text(of: "/proc/\(pid)/status")?.split(separator: "\n").first { $0.hasPrefix("Uid:") }
         return line?.split(separator: "\t").dropFirst().first.flatMap { UInt32($0) }
     }
 
     /// Arguments that it was started with; empty if they can't be read.
     package var command: [String] {
-        (shortText(of: "/proc/\(pid)/cmdline", atMost: 65_536) ?? "").split(separator: "\0").map(String.init)
+        (Files.text(of: "/proc/\(pid)/cmdline", limit: 65_536) ?? "").split(separator: "\0").map(String.init)
     }
 
     /// Whether it is in the same namespace as this thread; false if that can't be read.
@@ -84,21 +84,4 @@ package struct RunningProcess: Sendable {
         guard let own = targetOfLink("/proc/thread-self/ns/\(kind)") else { return false }
         return targetOfLink("/proc/\(pid)/ns/\(kind)") == own
     }
-}
-
-/// Contents of a short file, without line ends behind the text; `nil` if it can't be opened.
-///
-/// - Parameter most: reading stops after this many bytes, or up to 4 KiB later.
-package func shortText(of file: String, atMost most: Int = 4096) -> String? {
-    let number = open(file, O_RDONLY | O_CLOEXEC)
-    if number < 0 { return nil }
-    let descriptor = Descriptor(number)
-    var bytes: [UInt8] = []
-    var buffer = [UInt8](repeating: 0, count: 4096)
-    while bytes.count < most, case let count = read(descriptor.number, &buffer, buffer.count), count > 0 {
-        bytes += buffer[..<count]
-    }
-    var text = String(decoding: bytes, as: UTF8.self)
-    while text.last?.isNewline == true { text.removeLast() }
-    return text
 }

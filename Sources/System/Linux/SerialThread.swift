@@ -1,16 +1,18 @@
 // SPDX-License-Identifier: Apache-2.0
 import Glibc
 import Synchronization
+import Wire
 
 /// The reason why a ``SerialThread`` refused a job. The associated value is the thread's name.
-package enum ThreadUnavailable: Error, Equatable, CustomStringConvertible {
+package enum ThreadUnavailable: ExplainedError, Equatable {
     case full(String)
     case finished(String)
 
-    package var description: String {
+    package var explanation: Explanation {
         switch self {
-        case .full(let name): "the queue of thread \(name) is full\n    try again; selvage status shows what is stuck"
-        case .finished: "the node is shutting down\n    try again when it has restarted"
+        case .full(let name):
+            Explanation("the queue of thread \(name) is full", "try again; selvage status shows what is stuck")
+        case .finished: Explanation("the node is shutting down", "try again when it has restarted")
         }
     }
 }

@@ -10,7 +10,7 @@ package func setSysctl(_ name: String, _ value: String) {
 }
 
 /// Reads a kernel parameter; `nil` if the kernel doesn't have it.
-package func sysctlValue(_ name: String) -> String? { shortText(of: "/proc/sys/\(name)") }
+package func sysctlValue(_ name: String) -> String? { Files.text(of: "/proc/sys/\(name)") }
 
 /// Whether the kernel has IPv6.
 package var kernelHasIPv6: Bool { access("/proc/net/if_inet6", F_OK) == 0 }

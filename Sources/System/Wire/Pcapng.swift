@@ -14,6 +14,15 @@ package enum Pcapng {
                 + option(2, words(isInbound ? 1 : 2)))
     }
 
+    /// The inverse of ``packet(_:microseconds:isInbound:)``, for its own blocks only.
+    package static func frame(in block: [UInt8]) -> (bytes: [UInt8], isInbound: Bool)? {
+        let (header, trailer) = (28, 16)
+        guard block.count >= header + trailer else { return nil }
+        let length = block[20..<24].reversed().reduce(0) { $0 << 8 | Int($1) }
+        guard length <= block.count - header - trailer else { return nil }
+        return (Array(block[header..<header + length]), block[block.count - 12] == 1)
+    }
+
     package static func statistics(lost: UInt64, microseconds: UInt64) -> [UInt8] {
         block(5, start(microseconds) + option(7, words(UInt32(truncatingIfNeeded: lost), UInt32(lost >> 32))))
     }

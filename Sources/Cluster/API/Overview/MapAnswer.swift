@@ -20,6 +20,8 @@ struct MapAnswer: Codable, Sendable {
         var hasNAT = false
         /// The security groups of its ports.
         var groups: [String] = []
+        /// The number of its workloads that have no security group.
+        var ungrouped = 0
         /// Ports that aren't links, by state, the worst first.
         var states: [StateCount] = []
         /// These ports, if they are few.
@@ -76,7 +78,9 @@ extension MapAnswer.Device {
         var security: Set<Set<String>> = []
         for port in ports {
             counts[facts.hosts.state(of: port), default: 0] += 1
-            security.insert(facts.topology.security(of: port))
+            let own = facts.topology.security(of: port)
+            security.insert(own)
+            if own.isEmpty, port.isOfWorkload { ungrouped += 1 }
             if port.kind == .router && port.host != nil || port.segment != nil || port.vxlan != nil || port.card != nil
             {
                 exits.append(port.path.name)

@@ -46,7 +46,9 @@ struct ObjectSearch {
     let facts: PortFacts
     private let origins: [OriginName]
 
-    private static let kinds = [Router.kind, Bridge.kind, SecurityGroup.kind, Chain.kind, VIP.kind, Pool.kind]
+    private static let kinds = [
+        Router.kind, Bridge.kind, SecurityGroup.kind, Chain.kind, VIP.kind, Pool.kind, AddressGroup.kind,
+    ]
 
     init(_ text: String, in topology: Topology, _ facts: PortFacts) {
         // Addresses and MACs have several spellings.
@@ -92,6 +94,7 @@ struct ObjectSearch {
         // Two digits are in many MACs by chance.
         fits(["\(port.path)"] + facts.addresses(of: port) + port.otherNames) || hasOrigin(port)
             || text.contains(":") && fits(["\(port.mac)"])
+            || UInt16(text).map { number in port.published.contains { $0.ports.contains(number) } } == true
     }
 
     private func fits(_ words: [String]) -> Bool {
@@ -129,7 +132,30 @@ struct ObjectSearch {
             let own = Set(translation.answered).union(translation.virtual.map(\.address))
             row.addresses = own.sorted().map(\.description).filter { fits([$0]) }
         }
+        if hasMatch(in: topology[key]) { row.addresses.append(text) }
         return row
+    }
+
+    /// Whether an object's rules or members contain the address that is searched for, or it publishes that port number.
+    private func hasMatch(in object: TopologyObject?) -> Bool {
+        if let number = UInt16(text) {
+            return object?.as(Router.self)?.publications.contains { $0.ports.contains(number) } == true
+                || object?.as(VIP.self).map { $0.isPublished && $0.port == number } == true
+        }
+        guard let wanted = IPAddress(text).map({ Prefix($0) }) ?? (try? Prefix(parsing: text)) else { return false }
+        var conditions = object?.as(Chain.self)?.rules.map(\.condition) ?? []
+        conditions += object?.as(Router.self)?.translation.rules.map(\.condition) ?? []
+        if let group = object?.as(SecurityGroup.self) {
+            conditions += (group.inward + group.outward).map { $0.condition(isInward: true) { $0 } }
+        }
+        let lists =
+            conditions.flatMap { [$0.sources?.value, $0.destinations?.value] } + [
+                object?.as(AddressGroup.self)?.members
+            ]
+        // A rule for everybody says nothing about one address.
+        return lists.contains {
+            $0?.contains { (1...max(1, wanted.length)).contains($0.length) && $0.contains(wanted.address) } == true
+        }
     }
 }
 

@@ -53,8 +53,11 @@ package enum Questions {
             "flow": "`false`: don't look for the installed flow. Only operators see it.",
         ], on: .details
     ) {
-        try Tracer(agent: $0.agent, node: $0, findsFlow: $1["flow"] != "false").trace(
+        let trace = try Tracer(agent: $0.agent, node: $0, findsFlow: $1["flow"] != "false").trace(
             port: $1["port"] ?? "", packet: $1["packet"] ?? "")
+        // Nodes of 0.5.0 send no viewer, and add the origins themselves.
+        guard let viewer = $1["viewer"] else { return trace }
+        return trace.limited(to: viewer == TraceAnswer.operatorViewer ? nil : viewer).explained(in: $0.agent.topology)
     }
     static let metrics = NodeQuestion(
         "metrics", "Node metrics in Prometheus text format: limits and usage, latencies, drops.",

@@ -31,6 +31,9 @@ extension TraceAnswer {
             ])
     }()
 
+    /// Stands for a caller who sees all tenants. No tenant can have this name.
+    static let operatorViewer = "*"
+
     /// The steps until the packet first leaves a tenant, or another tenant is named.
     func limited(to tenant: String?) -> TraceAnswer {
         guard let tenant else { return self }
@@ -40,16 +43,16 @@ extension TraceAnswer {
                 .compactMap { PortPath($0) }.contains { $0.device.tenant != tenant }
         }
         // An operator's mirrors are no business of the tenant.
-        var own = steps.filter { $0[0] != "mirror" }
+        var own = steps.filter { $0.stage != "mirror" }
         var answer = self
         answer.steps = own
         guard
             let end = own.firstIndex(where: {
-                !$0[1].hasPrefix(tenant + "/") || namesForeignPort($0[2])
+                !$0.object.hasPrefix(tenant + "/") || namesForeignPort($0.text)
             })
         else { return answer }
         own.removeSubrange(end...)
-        if own.last?[0] == "arp" { own.removeLast() }
+        if own.last?.stage == "arp" { own.removeLast() }
         return TraceAnswer(
             host: host, revision: revision, steps: own, verdict: TraceVerdict.leftTenant.description, match: [],
             flow: "not shown",

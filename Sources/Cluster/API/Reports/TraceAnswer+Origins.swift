@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import Answers
 import Reachability
-import Store
 import Topology
 import Wire
 
@@ -10,13 +9,13 @@ extension TraceAnswer {
     func explained(in topology: Topology) -> TraceAnswer {
         var (origins, summary): ([String], [[String]]) = ([], [])
         func port(at stage: String) -> Port? {
-            steps.first { $0[0] == stage }.flatMap { PortPath($0[1]) }.flatMap { topology.ports[$0] }
+            steps.first { $0.stage == stage }?.port.flatMap { topology.ports[$0] }
         }
         let (sender, stop) = (port(at: "in"), port(at: "drop"))
         var direction = "ingress"
         for (place, step) in steps.enumerated() {
-            let (stage, path) = (step[0], DevicePath(step[1]))
-            var origin = PortPath(step[1]).flatMap { topology.ports[$0] }?.ownership.origin
+            let (stage, path) = (step.stage, step.path)
+            var origin = step.port.flatMap { topology.ports[$0] }?.ownership.origin
             if stage == "vip", let vip = path.flatMap({ topology.vips[$0] }), let service = vip.ownership.origin {
                 origin = service
                 if origins.last != service {
@@ -27,7 +26,7 @@ extension TraceAnswer {
                     ])
                 }
             } else if stage == "rule", let chain = path.flatMap({ topology.chains[$0] }), chain.manager != nil,
-                let rule = chain.rules.first(where: { step[2].hasPrefix("\($0.id): ") })
+                let rule = chain.rules.first(where: { $0.id == step.rule })
             {
                 let policies = chain.policies(behind: rule.id, droppedAt: stop)
                 origin = policies.first ?? chain.ownership.origin
@@ -60,13 +59,10 @@ extension Rule {
 
 extension Topology {
     /// The endpoint that the step after a VIP's names, or else that step's own text.
-    fileprivate func choice(of vip: VIP, in step: [String]?) -> String {
-        guard let text = step?[2] else { return "no endpoint" }
+    fileprivate func choice(of vip: VIP, in step: TraceStep?) -> String {
+        guard let step else { return "no endpoint" }
         let members = servers(of: vip)
-        for (host, port) in text.split(whereSeparator: { $0 == " " || $0 == "," }).compactMap({
-            splitAddress(String($0))
-        }).reversed() {
-            guard let address = IPAddress(host), members.contains(where: { $0.address == address }) else { continue }
+        if let address = step.server, let port = step.serverPort, members.contains(where: { $0.address == address }) {
             let workload = ports.linked(of: vip.routerPath).compactMap(\.peer?.device).filter {
                 $0.tenant == vip.path.tenant
             }
@@ -76,6 +72,6 @@ extension Topology {
                 .count
             return "endpoint \(name)\(address) port \(port)" + (count > 1 ? ", one of \(count)" : "")
         }
-        return step?[0] == "nat" && !members.contains { $0.state == .up } ? "no endpoint is ready" : text
+        return step.stage == "nat" && !members.contains { $0.state == .up } ? "no endpoint is ready" : step.text
     }
 }

@@ -90,7 +90,7 @@ struct Tracer {
         case .otherAddress: throw .unanswerable("\(request.destination) isn't an address of \(agent.host)")
         case .closed(let reason):
             return TraceAnswer(
-                host: agent.host, revision: topology.revision, steps: [["host", agent.host, reason]],
+                host: agent.host, revision: topology.revision, steps: [TraceStep("host", agent.host, reason)],
                 verdict: TraceVerdict.dropped(reason: reason, notifiesSender: false).description, match: [],
                 flow: "none", egress: [], detours: [])
         case .published(let interface, let sent, let step):
@@ -106,7 +106,7 @@ struct Tracer {
                 etherDestination: path.isOutside ? port.mac : nextHopMAC(of: port, for: sent.destination, topology),
                 source: sent.source)
             var answer = try trace(frame, path, topology)
-            answer.steps.insert(["host", "\(path)", step], at: 0)
+            answer.steps.insert(TraceStep("host", "\(path)", step), at: 0)
             return answer
         }
     }
@@ -209,9 +209,15 @@ struct Tracer {
                 verdict.isCacheable
                 ? "none yet: the first such packet installs it" : "none: each such packet causes an upcall"
         }
-        var steps = agent.spoofedSources()[path].map { [["source", path.description, $0]] } ?? []
-        steps += verdict.trace.map { [$0.stage, $0.object, $0.text] }
-        if let onHost { steps.append(["host", agent.host, onHost.text]) }
+        var steps = agent.spoofedSources()[path].map { [TraceStep("source", path.description, $0)] } ?? []
+        steps += verdict.trace.map { line in
+            var step = TraceStep(line.stage, line.object, line.text)
+            step.rule = line.rule
+            step.server = line.server
+            step.serverPort = line.serverPort
+            return step
+        }
+        if let onHost { steps.append(TraceStep("host", agent.host, onHost.text)) }
         var answer = TraceAnswer(
             host: agent.host, revision: topology.revision,
             steps: steps, verdict: outcome.description,

@@ -54,7 +54,7 @@ struct CaptureSession {
     /// The hosts that didn't answer at the start.
     private(set) var silent: [String] = []
 
-    private static let interval = Duration.milliseconds(200)
+    static let interval = Duration.milliseconds(200)
     /// Rounds between two blocks of statistics. These also show whether the client is still there.
     private static let roundsOfReport = 5
 
@@ -87,8 +87,10 @@ struct CaptureSession {
         try await send(statistics)
     }
 
+    var lostFrames: UInt64 { lost.values.reduce(0, &+) }
+
     private var statistics: ByteBuffer {
-        ByteBuffer(bytes: Pcapng.statistics(lost: lost.values.reduce(0, &+), microseconds: wallMilliseconds() * 1000))
+        ByteBuffer(bytes: Pcapng.statistics(lost: lostFrames, microseconds: wallMilliseconds() * 1000))
     }
 
     private func ask() async throws -> (answers: [(host: String, answer: FramesAnswer)], silent: [String]) {
@@ -97,7 +99,7 @@ struct CaptureSession {
         }
     }
 
-    private mutating func nextBlocks() async throws -> [Data] {
+    mutating func nextBlocks() async throws -> [Data] {
         var blocks: [(time: UInt64, bytes: Data)] = []
         for (host, answer) in try await ask().answers {
             received[host] = answer.received

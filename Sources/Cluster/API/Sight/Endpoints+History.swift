@@ -63,6 +63,7 @@ struct HistoryEndpoints {
                 && (call.caller.role == .operator || !credentials.contains($0.kind))
         }
         if changes.isEmpty, events.isEmpty { return nil }
+        let (renames, others) = changes.separatingRename
         let author = record.author
         // A tenant learns only the names of its own keys and certificates.
         let roles =
@@ -77,8 +78,8 @@ struct HistoryEndpoints {
             origin: isKnown ? author.origin : nil,
             isAutomatic: record.isAutomatic, confirmSeconds: state.trials[record.revision]?.seconds,
             items: events.map { .init(action: "event", kind: $0.kind, name: $0.name, changes: [$0.text]) }
-                + changes.prefix(mostItems).map(PlanAnswer.Item.init),
-            count: events.count + changes.count)
+                + (renames + others.prefix(mostItems).map(PlanAnswer.Item.init)),
+            count: events.count + renames.count + others.count)
     }
 
     private var latest: Endpoint {
@@ -96,7 +97,7 @@ struct HistoryEndpoints {
             method: .post, path: "/v1/history/{revision}/undo", id: "undo", tag: "changes",
             summary: "Undo a change, unless its objects were changed again.", access: .known,
             parameters: [
-                Self.revision, .dryRun, .force, .wait,
+                Self.revision, .dryRun, .enforce, .force, .allowDisconnect, .wait,
                 .waitSeconds,
             ],
             answers: [.init(status: 200, text: "The planned or applied changes.", schema: Schemas.plan)],
@@ -171,5 +172,29 @@ extension PlanAnswer.Item {
     init(_ change: ObjectChange) {
         self.init(
             action: change.action.rawValue, kind: change.key.kind.name, name: change.key.name, changes: change.lines)
+    }
+}
+
+extension [ObjectChange] {
+    /// The log stores a rename as deletions and creations. It is recognized by an object that returns unchanged under another name.
+    fileprivate var separatingRename: (renames: [PlanAnswer.Item], others: Self) {
+        // A device's ports and links are renamed with it.
+        let moved = filter { $0.action != .update }
+        let main = moved.contains { $0.key.kind != Port.kind } ? moved.filter { $0.key.kind != Port.kind } : moved
+        guard main.count == 2, let old = main.compactMap(\.before).first, let new = main.compactMap(\.after).first,
+            old.kind == new.kind, old.key.tenant == new.key.tenant,
+            2 * moved.count(where: { $0.after == nil }) == moved.count
+        else { return ([], self) }
+        let isSame =
+            if let port = new.as(Port.self), let former = old.as(Port.self) {
+                port.isRenamed(from: former)
+            } else {
+                old.value(.manifest) == new.value(.manifest)
+            }
+        guard isSame else { return ([], self) }
+        let item = PlanAnswer.Item(
+            action: Plan.Action.update.rawValue, kind: new.kind.name, name: new.key.name,
+            changes: ["renamed from \(old.key.name)"])
+        return ([item], filter { $0.action == .update })
     }
 }

@@ -26,7 +26,7 @@ extension Questions {
 struct TrafficEndpoints {
     let node: any NodeInterface
 
-    var all: [Endpoint] { [port, rules, observe, capture, end] }
+    var all: [Endpoint] { [port, rules, observe, capture, suggest, end] }
 
     private var port: Endpoint {
         .typed(
@@ -70,8 +70,9 @@ struct TrafficEndpoints {
                 .query(
                     "seconds", .integer(1...TrafficLog.seconds), "How far to look back. Default: the maximum."),
                 .query(
-                    "view", .string(values: ["list", "live", "top"]),
-                    "`live`: items have an `id`, for polling every second. `top`: all bytes, by pair of ports."),
+                    "view", .string(values: ["list", "live", "top", "map"]),
+                    "`live`: items have an `id`, for polling every second. `top`: all bytes, by pair of ports. `map`: sums by group or Kubernetes workload."
+                ),
             ]
         ) { [node] call in
             let tenant = try call.tenant
@@ -85,7 +86,7 @@ struct TrafficEndpoints {
             var answer = ObserveAnswer(
                 items: hosts.flatMap(\.answer.items), leftOut: hosts.reduce(0) { $0 &+ $1.answer.leftOut },
                 silent: call.visible(silent))
-            answer.condense(view: call.query["view"])
+            answer.condense(view: call.query["view"], in: node.replica.state.topology)
             // A port that is gone may still have packets, so this comes last.
             if answer.items.isEmpty,
                 let word = SightingFilter(filter, in: node.replica.state.topology, of: tenant).unknownWord

@@ -45,18 +45,20 @@ extension ObserveAnswer {
                 )
             }
         }
-        condense(view: view)
+        condense(view: view, in: agent.topology)
     }
 
     /// Sums up like items, sorts them, and keeps to the limit.
-    mutating func condense(view: String?) {
+    mutating func condense(view: String?, in topology: Topology) {
         for (place, item) in items.enumerated() where view == "top" {
             items[place].what = .init(
                 from: item.what.from, to: item.what.to, verdict: item.what.verdict, isSummary: false)
             items[place].what.fromOrigin = item.what.fromOrigin
             items[place].what.toOrigin = item.what.toOrigin
         }
-        if view != "live" {
+        if view == "map" {
+            groupByRole(in: topology)
+        } else if view != "live" {
             items = Array(
                 Dictionary(items.map { ($0.what, $0) }) { a, b in
                     Sighting(
@@ -64,7 +66,7 @@ extension ObserveAnswer {
                         amount: a.amount + b.amount)
                 }.values)
         }
-        items.sort { view == "top" ? $0.amount.bytes > $1.amount.bytes : $0.last > $1.last }
+        items.sort { view == "top" || view == "map" ? $0.amount.bytes > $1.amount.bytes : $0.last > $1.last }
         leftOut = items.dropFirst(Self.mostItems).reduce(leftOut) { $0 &+ $1.amount.packets }
         items = Array(items.prefix(Self.mostItems))
         if view != "top" { items.reverse() }

@@ -77,6 +77,7 @@ type Device = {
     exits: string[];
     addresses: string[];
     hasNAT: boolean;
+    ungrouped?: number;
     groups: string[];
     states: { state: string; count: number }[];
     machines: SearchRow[];
@@ -122,6 +123,8 @@ type Packets = {
     vipOrigin?: string;
     policies?: string[];
     ruleOwner?: string;
+    fromRole?: string;
+    toRole?: string;
 };
 type Sighting = { what: Packets; first: number; last: number; amount: Amount };
 type PortStatus = {
@@ -157,13 +160,14 @@ type Plan = {
     breaches?: { expectation: string; evidence: string; isCertain: boolean }[];
 };
 type Edit = {
-    action: "create" | "add";
+    action: "create" | "add" | "set" | "remove" | "delete";
     kind: string;
     name: string;
     fields?: object;
     list?: string;
     items?: object[];
     before?: string;
+    cascade?: boolean;
 };
 type Change = {
     revision: number;
@@ -176,7 +180,8 @@ type Change = {
     count: number;
 };
 
-type Rule = { id: string; match?: Record<string, string[]>; action?: string };
+type Rule = { id: string; match?: Record<string, string[]>; action?: string; description?: string };
+type ListedCredential = { name?: string; id?: string; role: string; expires?: string };
 type Member = { workload?: string; address: string; port?: number; state: string; weight: number };
 type MemberStatus = {
     member: Member;
@@ -209,6 +214,22 @@ type Stored = {
     nat?: Rule[];
     floating?: { address: string; target: string }[];
     algorithm?: string;
+    kind?: string;
+    description?: string;
+    labels?: Record<string, string>;
+    container?: string;
+    hostBridge?: string;
+    drained?: boolean;
+    workloads?: { name: string; security?: string[]; address?: string[] }[];
+    publish?: {
+        protocol?: string;
+        port: string;
+        to?: string;
+        pool?: string;
+        target?: number;
+        hosts?: string[];
+        address?: string;
+    }[];
     members?: Member[];
 };
 
@@ -231,6 +252,9 @@ type Answers = {
     "rule-counts": { items: RuleCount[]; silent: string[] };
     reach: { items: Opening[]; gaps: string[] };
     history: Change[];
+    "node/roles": { roles: { kind: string; name: string; canMove: boolean }[]; workloads: string[] };
+    "cluster/keys": ListedCredential[];
+    "cluster/tokens": ListedCredential[];
 };
 type Answer<Path> = Path extends keyof Answers ? Answers[Path]
     : Path extends Collection ? { items: Stored[] }

@@ -34,8 +34,9 @@ extension Draft {
             let key = Expectations(of: tenant).key
             return (changed[key] ?? topology[key]) != nil
                 && changed.contains {
-                    $0.key.tenant == tenant
-                        && !ObjectChange(key: $0.key, before: topology[$0.key], after: $0.value).isOfMachine
+                    guard $0.key.tenant == tenant else { return false }
+                    let change = ObjectChange(key: $0.key, before: topology[$0.key], after: $0.value)
+                    return !change.isOfMachine && change.affectsPackets
                 }
         }
     }
@@ -87,7 +88,9 @@ extension Draft {
                 binding += found.filter { $0.isCertain || $0.needsOtherTenants }
             }
         }
-        guard !binding.isEmpty, !isDryRun, try !call.flag(Endpoint.Parameter.force.name) else { return draft }
+        guard !binding.isEmpty, try isEnforced(for: call), try !call.flag(Endpoint.Parameter.force.name) else {
+            return draft
+        }
         throw APIError(
             409, "expectation", "An expectation would break", binding.prefix(20).map(\.text).joined(separator: "; "),
             problems: binding.prefix(20).map {

@@ -1,4 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
+import Answers
+import Store
 import Topology
 
 extension Draft {
@@ -6,6 +8,9 @@ extension Draft {
     package var disconnectedPorts: [Port] {
         let renamed = Set(renamedPorts.map(\.old.path))
         var lost = deletedPorts.filter { !renamed.contains($0.path) }
+        for case .delete(let key, true) in operations {
+            lost += topology.cascade(of: key).filter { changed[$0] == nil }.compactMap { topology[$0]?.as(Port.self) }
+        }
         for case (let key, let object?) in changed where key.kind == Bridge.kind {
             guard topology.bridges[key.path]?.hostBridge != object.as(Bridge.self)?.hostBridge else { continue }
             lost += topology.ports.ports(of: key.path).filter { $0.guest != nil }
@@ -13,11 +18,28 @@ extension Draft {
         return lost.filter { $0.host != nil && !$0.isMonitor }.sorted { $0.path < $1.path }
     }
 
-    /// Those of ``disconnectedPorts`` whose tenants are protected before the change: a fragment lacks `protected` too.
+    /// Those of ``disconnectedPorts`` that need `allowDisconnect`. The protection before the change counts, because a fragment
+    /// lacks `protected` too.
     package func protectedPorts() -> [Port] {
-        disconnectedPorts.filter {
-            topology[Protection(of: $0.path.device.tenant).key]?.as(Protection.self)?.isProtected == true
+        disconnectedPorts.filter { port in
+            let protection = topology.protection(of: port.path.device.tenant)
+            return protection.isStrict || honorsProtection && protection.isProtected
         }
+    }
+
+    /// For changes that a protection only warns of, and for those that end it.
+    package var protectionWarnings: [String] {
+        var warnings = Set(disconnectedPorts.map(\.path.device.tenant)).sorted().filter { tenant in
+            let protection = topology.protection(of: tenant)
+            return protection.isProtected && !protection.isStrict && !honorsProtection
+        }.map {
+            "warning: tenant \($0) is protected, and this disconnects workloads; selvage undo takes it back, and protected=strict would refuse it"
+        }
+        for case (let key, nil) in changed where key.kind == Protection.kind && honorsProtection {
+            guard topology.protection(of: key.path.tenant).isProtected else { continue }
+            warnings.append("warning: the manifest lacks protected, so tenant \(key.path.tenant) loses its protection")
+        }
+        return warnings
     }
 
     func refuseDisconnecting() throws(APIError) {
@@ -28,9 +50,11 @@ extension Draft {
                 ports.prefix(10).map(\.path.localName).joined(separator: ", ")
                 + (ports.count > 10 ? " and \(ports.count - 10) more" : "")
             return Problem(
-                "tenant \(tenant)", "is protected, and this manifest would disconnect \(names)",
-                remedy:
-                    "to add a fragment, pass --merge; to rename a port, use selvage rename; to disconnect them, pass --allow-disconnect (allowDisconnect=true)"
+                "tenant \(tenant)",
+                "is protected, and this \(honorsProtection ? "manifest" : "change") would disconnect \(names)",
+                remedy: (honorsProtection
+                    ? "to add a fragment, pass --merge; to rename a port, use selvage rename; " : "")
+                    + "to disconnect them, pass --allow-disconnect (allowDisconnect=true)"
             )
         }
         throw APIError(
@@ -47,5 +71,16 @@ extension Draft {
         return created.sorted { $0.path < $1.path }.compactMap { port in
             deleted.takePredecessor(of: port).map { ($0, port) }
         }
+    }
+}
+
+extension ChangeAnswer {
+    /// The response to a planned change, still without its revision.
+    package init(_ draft: inout Draft) throws(APIError) {
+        try draft.followDeclarations()
+        self.init(revision: 0, wait: nil)
+        let (ports, notes) = (draft.disconnectedPorts, draft.notes + draft.protectionWarnings)
+        if !ports.isEmpty { disconnects = ports.map(\.path.description) }
+        if !notes.isEmpty { note = notes.joined(separator: "\n") }
     }
 }

@@ -37,7 +37,7 @@ extension Draft {
         }
         let own = all.filter { ($0.before ?? $0.after)?.content.manager != Topology.cluster }.filter {
             part == nil || part == $0.part
-        }
+        }.withoutStoppedContainers(in: topology)
         if part != nil, try isRolledBack(Set(own.map(\.key)), after: revision) { return [] }
         let inverses = own.map { $0.inverse(in: topology) }
         let collisions = zip(own, inverses).filter { $1 == nil }.prefix(20).map { change, _ in
@@ -71,6 +71,16 @@ extension Draft {
 }
 
 extension [ObjectChange] {
+    /// Leaves out the changes and renames of ports whose containers have stopped since.
+    fileprivate func withoutStoppedContainers(in topology: Topology) -> Self {
+        let stopped = compactMap { $0.after?.as(Port.self) }.filter {
+            $0.takesDeclarations && topology.ports[$0.path] == nil
+        }
+        var deleted = DeletedPorts(compactMap { $0.after == nil ? $0.before?.as(Port.self) : nil })
+        let keys = Set(stopped.map(\.key) + stopped.compactMap { deleted.takePredecessor(of: $0)?.key })
+        return filter { !keys.contains($0.key) }
+    }
+
     /// A restored port learns its MAC again, but one that only gets its old name back still has the same workload.
     fileprivate func keepingMACsOfRenamedPorts() -> Self {
         var deleted = DeletedPorts(compactMap { $0.after == nil ? $0.before?.as(Port.self) : nil })

@@ -30,8 +30,11 @@ package struct Draft: Sendable {
     var isUndo = false
     /// Whether it only changes names. Expectations then keep their meaning and their authors.
     package var isRename = false
-    /// Whether the change deletes ports in use only if their tenant's ``Protection`` allows it.
+    /// Whether `protected: true` refuses to disconnect workloads, as a strict protection does. Otherwise it only warns.
     package var honorsProtection = false
+    var hasFollowedDeclarations = false
+    /// Side effects and warnings for the user.
+    package var notes: [String] = []
     /// Set by a review: the topology after the change, unless the log will refuse that.
     package internal(set) var outcome: Topology?
     /// The expectations that the change breaks, or makes undecidable.

@@ -189,6 +189,10 @@ extension Draft {
         let keys = edit.changed
         // Deletions first: a bridge may take the name of a router.
         for key in keys where edit.topology[key] == nil { delete(key) }
-        for case let object? in keys.map({ edit.topology[$0] }) { put(object) }
+        for case let object? in keys.map({ edit.topology[$0] }) {
+            put(object)
+            // Its settings follow from the bridge's declarations.
+            if object.as(Port.self)?.takesDeclarations == true { _ = old(ObjectKey(Bridge.kind, object.key.path)) }
+        }
     }
 }

@@ -19,8 +19,9 @@ extension ReplicatedNode {
         let outcome = await replica.write(by: call.caller.author, from: freshness, vet: problems) { draft in
             try call.confirmCaller()
             let result = try plan(&draft)
+            try draft.followDeclarations()
             try draft.check(for: call)
-            if draft.honorsProtection, !draft.isDryRun { try draft.refuseDisconnecting() }
+            if try draft.isEnforced(for: call) && call.honorsProtection { try draft.refuseDisconnecting() }
             draft.signExpectations(by: call.caller)
             if draft.isDryRun || !draft.expectingTenants.isEmpty && call.caller.name != Topology.cluster {
                 draft.pinExpectingTenants()
@@ -89,7 +90,21 @@ extension ReplicatedNode {
     }
 }
 
+extension Draft {
+    /// Whether protections and expectations refuse the change. A dry run only reports them, unless it asks otherwise.
+    func isEnforced(for call: Call) throws(APIError) -> Bool {
+        if !isDryRun { return true }
+        return try call.flag(Endpoint.Parameter.enforce.name)
+    }
+}
+
 extension Call {
+    /// A lab replaces its whole topology, and a rollback only restores the former state.
+    package var honorsProtection: Bool {
+        query[Endpoint.Parameter.allowDisconnect.name] != "true" && query["lab"] != "true"
+            && caller.name != Topology.cluster
+    }
+
     /// Checks the credential again. A node that lags admits a key that was deleted on another; once caught up, it knows.
     package func confirmCaller() throws(APIError) {
         guard isStillKnown() else { throw .credentialEnded }

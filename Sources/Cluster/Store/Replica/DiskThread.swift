@@ -2,6 +2,7 @@
 import Glibc
 import Linux
 import Synchronization
+import Wire
 
 /// The thread that writes one database. It repeats writes that the disk didn't take, and shows others how they go.
 final class DiskThread: Sendable {

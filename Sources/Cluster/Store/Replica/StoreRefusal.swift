@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
+import Wire
 
 /// The reason why the cluster refused a request. Nothing was changed, unless the case says otherwise.
-package enum StoreRefusal: Error, Sendable, Equatable, CustomStringConvertible {
+package enum StoreRefusal: ExplainedError, Sendable, Equatable {
     /// There is no leader, because too few voters reach each other.
     case noQuorum(String)
     /// Too many requests wait already.
@@ -19,20 +20,23 @@ package enum StoreRefusal: Error, Sendable, Equatable, CustomStringConvertible {
     /// Any other refusal: the reason and the remedy.
     case refused(String, String)
 
-    /// The problem, and the remedy on the next line.
-    package var description: String {
+    package var explanation: Explanation {
         switch self {
         case .noQuorum(let why):
-            "no quorum: \(why)\n    nothing was changed; forwarding and reads with --stale still work"
-        case .busy: "too many requests at once\n    nothing was changed; try again"
+            Explanation(why, "nothing was changed; forwarding and reads with --stale still work", about: "no quorum")
+        case .busy: Explanation("too many requests at once", "nothing was changed; try again")
         case .unknownOutcome:
-            "the request timed out\n    the change may still take effect: check before you try again"
+            Explanation(
+                "the request timed out", "the change may still take effect: check selvage history before you try again")
         case .unreachable(let node, let why):
-            "\(node) can't be reached: \(why)\n    check that its node is running; selvage cluster list shows which nodes are up"
-        case .remote(let node, let why): "\(node): \(why)"
-        case .stopped(let why): "this node no longer takes part in the cluster: \(why)"
-        case .changing: "another membership change is in progress\n    nothing was changed; try again in a moment"
-        case .refused(let why, let remedy): "refused: \(why)\n    \(remedy)"
+            Explanation(
+                "\(node) can't be reached: \(why)",
+                "check that its node is running; selvage cluster list shows which nodes are up")
+        case .remote(let node, let why): Explanation(why, about: node)
+        case .stopped(let why): Explanation("this node no longer takes part in the cluster: \(why)")
+        case .changing:
+            Explanation("another membership change is in progress", "nothing was changed; try again in a moment")
+        case .refused(let why, let remedy): Explanation(why, remedy, about: "refused")
         }
     }
 }

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import Consensus
+import Linux
 import Log
 
 /// The log and the state of a member, as a start finds them. A start writes nothing that it can do without, and mends what

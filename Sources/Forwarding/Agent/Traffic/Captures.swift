@@ -35,7 +35,7 @@ package final class Captures: Sendable {
     /// The limit in each direction. More would crowd out the packets that wait for a decision.
     package static let kilobits: UInt32 = 20_000
     private static let mostBytes = 2 << 20
-    private static let leaseNanoseconds: UInt64 = 3_000_000_000
+    package static let leaseNanoseconds: UInt64 = 3_000_000_000
 
     private let captures = Mutex<[UInt32: Capture]>([:])
     /// Called when a capture begins. It must not block.

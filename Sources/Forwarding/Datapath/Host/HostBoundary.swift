@@ -80,7 +80,7 @@ package struct HostBoundary: Sendable {
     ///   - wanted: the ports that are about to be bound, by interface. Whatever forwards for them now goes on.
     ///   - datapath: name of the kernel's datapath.
     package mutating func inherit(wanted: [String: String], engine: DatapathKind, datapath: String) {
-        let text = shortText(of: file, atMost: Self.largestFile)
+        let text = Files.text(of: file, limit: Self.largestFile)
         ledger = InterfaceLedger(text: text ?? "", mark: Self.mark)
         let filters = writer.inherit()
         let chained = Set(((try? IngressGuard().chains()) ?? [:]).keys.compactMap { links[$0]?.index })
@@ -157,7 +157,7 @@ package struct HostBoundary: Sendable {
 
     /// Gives all interfaces back to the host, for a node that doesn't run.
     package mutating func releaseAll() {
-        ledger = InterfaceLedger(text: shortText(of: file, atMost: Self.largestFile) ?? "", mark: Self.mark)
+        ledger = InterfaceLedger(text: Files.text(of: file, limit: Self.largestFile) ?? "", mark: Self.mark)
         _ = writer.inherit()
         for index in ledger.entries.keys { forget(index) }
         unlink(file)
@@ -182,7 +182,7 @@ package struct HostBoundary: Sendable {
     /// datapath or a rule. One router advertisement in that moment would redirect the host for hours.
     private static func stopAutoconfiguration(_ interface: String) -> UInt8 {
         let name = "net/ipv6/conf/\(interface)/accept_ra"
-        let former = shortText(of: "/proc/sys/\(name)").flatMap { UInt8($0) } ?? 0
+        let former = Files.text(of: "/proc/sys/\(name)").flatMap { UInt8($0) } ?? 0
         if former != 0 { setSysctl(name, "0") }
         return former
     }

@@ -108,7 +108,7 @@ final class KernelKeys: KeyTable {
     /// Adds the kernel's counts of dropped packets. They are those of all IPsec on this host.
     func count(into statistics: inout DatapathStatistics) {
         guard open.withLock({ $0 != nil }) else { return }
-        for line in (shortText(of: "/proc/thread-self/net/xfrm_stat") ?? "").split(separator: "\n") {
+        for line in (Files.text(of: "/proc/thread-self/net/xfrm_stat") ?? "").split(separator: "\n") {
             let words = line.split(whereSeparator: \.isWhitespace)
             guard words.count == 2, words[0].hasPrefix("XfrmIn"), let count = UInt64(words[1]) else { continue }
             if words[0] == "XfrmInStateSeqError" {
@@ -121,7 +121,7 @@ final class KernelKeys: KeyTable {
 
     // MARK: - Keys
 
-    var receivingCipher: Cipher { .forReceiving(by: shortText(of: "/proc/crypto", atMost: 1 << 20) ?? "") }
+    var receivingCipher: Cipher { .forReceiving(by: Files.text(of: "/proc/crypto", limit: 1 << 20) ?? "") }
 
     func install(_ association: SecurityAssociation) throws {
         let id = association.id

@@ -56,7 +56,7 @@ package final class DHCPProgram: Sendable {
             // Addresses of routers, servers and configured machines aren't leased.
             let reserved = Set(
                 near.map(\.address) + subnet.hosts.map(\.address) + [router, server].compactMap(\.self)
-                    + (bridge.names?.servers ?? []))
+                    + (bridge.names?.servers ?? []) + bridge.declaredAddresses)
             let (options, order) = DHCPProgram.options(subnet, router: router?.v4, mtu: mtu)
             return Network(
                 subnet: subnet, server: server.v4 ?? IPv4Address(bits: 0),

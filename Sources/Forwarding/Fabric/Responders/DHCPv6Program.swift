@@ -27,7 +27,7 @@ package final class DHCPv6Program: Sendable {
         networks = bridge.dhcp.filter { $0.subnet.family == .ipv6 }.map { subnet in
             let near = routers.flatMap { port in port.addresses.map { (address: $0.address, mac: port.mac) } }
                 .filter { subnet.subnet.contains($0.address) }
-            var reserved = Set(near.map(\.address) + subnet.hosts.map(\.address))
+            var reserved = Set(near.map(\.address) + subnet.hosts.map(\.address) + bridge.declaredAddresses)
             // The routers' anycast address (RFC 4291 section 2.6.1).
             reserved.insert(subnet.subnet.address)
             // Addresses of the bridge's name servers aren't leased.

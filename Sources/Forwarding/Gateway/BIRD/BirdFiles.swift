@@ -24,15 +24,15 @@ struct BirdFiles {
     func write(_ snippet: String?, _ text: (String?) -> String) throws -> String? {
         let candidate = files + ".new"
         let file = snippet.map { _ in files + ".snippet" }
-        if let snippet, let file { try writeFile(snippet, to: file) }
+        if let snippet, let file { try Files.write(snippet, to: file) }
         var trouble: String?
-        try writeFile(text(file), to: candidate)
+        try Files.write(text(file), to: candidate)
         if let reason = BirdProcess.check(candidate, output: checkOutput) {
             let words = reason.replacing(files + ".snippet", with: "snippet").replacing(
                 candidate, with: "configuration")
             guard file != nil else { throw GatewayError("the daemon can't be configured: \(words)") }
             trouble = "the snippet is ignored: \(words)"
-            try writeFile(text(nil), to: candidate)
+            try Files.write(text(nil), to: candidate)
             if BirdProcess.check(candidate, output: checkOutput) != nil {
                 throw GatewayError("the daemon can't be configured: \(words)")
             }

@@ -155,7 +155,7 @@ struct FRRProcesses {
 
     private func shell(_ options: [String], _ text: String) throws -> (status: Int32, words: String) {
         guard let shell = FRRDirectory.shell else { throw GatewayError(FRRDirectory.missing) }
-        try writeFile(text, to: files + ".new")
+        try Files.write(text, to: files + ".new")
         return try ShortProgram.run(shell, ["vtysh"] + options + ["-f", files + ".new"], output: files + ".check")
     }
 

@@ -3,20 +3,6 @@ import CLinux
 import Glibc
 import Linux
 
-/// Writes a file that only daemons of the same user can read.
-func writeFile(_ text: String, to file: String, mode: mode_t = 0o600) throws {
-    let descriptor = Glibc.open(file, O_CREAT | O_WRONLY | O_TRUNC | O_CLOEXEC, mode)
-    if descriptor < 0 { throw SystemError(errno, "write \(file)") }
-    defer { Glibc.close(descriptor) }
-    var bytes = Array(text.utf8)[...]
-    while !bytes.isEmpty {
-        let count = bytes.withUnsafeBytes { Glibc.write(descriptor, $0.baseAddress, $0.count) }
-        if count < 0, errno == EINTR { continue }
-        if count <= 0 { throw SystemError(errno, "write \(file)") }
-        bytes = bytes.dropFirst(count)
-    }
-}
-
 /// Makes a directory that only daemons of the same user can read, unless it exists.
 func makeDirectory(_ path: String) throws {
     if mkdir(path, 0o700) < 0, errno != EEXIST { throw SystemError(errno, "create \(path)") }

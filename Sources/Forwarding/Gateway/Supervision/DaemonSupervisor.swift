@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Wire
 
 /// Decides when a daemon that doesn't run is started. Each failure doubles the pause before the next start, so that a broken daemon
 /// doesn't load the host. A daemon that ran well gets the shortest pause again. Times are monotonic nanoseconds.
@@ -10,9 +11,7 @@ struct DaemonSupervisor: Sendable {
     /// Reason why the last start failed; `nil` if it succeeded.
     private(set) var startFailure: String?
 
-    private let pauses: ClosedRange<UInt64>
-    /// Pause after the next failure.
-    private var pause: UInt64
+    private var backoff: Backoff<UInt64>
     /// Time of the last start; `nil` once the daemon has ended.
     private var runningSince: UInt64?
 
@@ -21,8 +20,7 @@ struct DaemonSupervisor: Sendable {
 
     /// - Parameter pauseMilliseconds: the shortest and the longest pause.
     init(pauseMilliseconds: ClosedRange<UInt64>) {
-        pauses = pauseMilliseconds.lowerBound * 1_000_000...pauseMilliseconds.upperBound * 1_000_000
-        pause = pauses.lowerBound
+        backoff = Backoff(pauseMilliseconds.lowerBound * 1_000_000...pauseMilliseconds.upperBound * 1_000_000)
     }
 
     func mayStart(now: UInt64) -> Bool { now >= due }
@@ -45,13 +43,12 @@ struct DaemonSupervisor: Sendable {
 
     /// Records that the daemon was stopped on purpose. It may start again at once.
     mutating func stopped(now: UInt64) {
-        if isWell(now: now) { pause = pauses.lowerBound }
+        if isWell(now: now) { backoff.reset() }
         (runningSince, due) = (nil, now)
     }
 
     private mutating func backOff(now: UInt64) {
         stopped(now: now)
-        due += pause
-        pause = min(pause * 2, pauses.upperBound)
+        due += backoff.next()
     }
 }

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import Glibc
+import Linux
 import Log
 import Topology
 
@@ -40,7 +41,7 @@ package final class UnderlayDaemon: Sendable {
         if access(usual, F_OK) == 0, (try? UnderlayProcess(usual))?.runs == true { return usual }
         let probe = usual + ".probe"
         defer { unlink(probe) }
-        return (try? writeFile(String(repeating: " ", count: probeBytes), to: probe)) == nil ? spare : usual
+        return (try? Files.write(String(repeating: " ", count: probeBytes), to: probe)) == nil ? spare : usual
     }
 
     /// Room for the files of a start.

@@ -28,7 +28,7 @@ struct UnderlayProcess: Sendable {
 
     /// Process ID of the running daemon. Another process may have got the recorded ID, so its command is checked.
     private var pid: Int32? {
-        guard let text = shortText(of: numberFile), let pid = Int32(text), pid > 0, isOurs(RunningProcess(pid)) else {
+        guard let text = Files.text(of: numberFile), let pid = Int32(text), pid > 0, isOurs(RunningProcess(pid)) else {
             return nil
         }
         return pid
@@ -61,7 +61,7 @@ struct UnderlayProcess: Sendable {
         guard let program = BirdProcess.program else { throw GatewayError(BirdProcess.missing) }
         let birds = Self.birds
         // The daemon runs, only its process ID file was lost.
-        if let ours = birds.first(where: isOurs) { return try writeFile("\(ours.pid)", to: numberFile) }
+        if let ours = birds.first(where: isOurs) { return try Files.write("\(ours.pid)", to: numberFile) }
         if let other = birds.first {
             throw GatewayError(
                 "another BIRD runs on this host, process \(other.pid), and each would remove the other's routes: "
@@ -91,8 +91,8 @@ struct UnderlayProcess: Sendable {
         // A daemon that crashed left its routes. A new one that isn't recovering removes them.
         if !runs, access(bird.configuration, F_OK) == 0 { try? start(isRecovering: false) }
         if let pid {
-            if let text = shortText(of: bird.configuration, atMost: 1 << 24) {
-                try? writeFile(text.replacing("persist yes;", with: "persist no;"), to: bird.configuration)
+            if let text = Files.text(of: bird.configuration, limit: 1 << 24) {
+                try? Files.write(text.replacing("persist yes;", with: "persist no;"), to: bird.configuration)
                 _ = try? control.configure()
             }
             kill(pid, SIGTERM)
@@ -133,14 +133,14 @@ struct UnderlayProcess: Sendable {
     /// Addresses that were added to the host for the daemon.
     private var addedAddresses: Set<IPAddress> {
         Set(
-            (shortText(of: addressFile, atMost: 1 << 16) ?? "").split(separator: " ").compactMap {
+            (Files.text(of: addressFile, limit: 1 << 16) ?? "").split(separator: " ").compactMap {
                 IPAddress(String($0))
             })
     }
 
     private func note(_ addresses: Set<IPAddress>) throws {
         guard addresses != addedAddresses else { return }
-        try writeFile(addresses.sorted().map(\.description).joined(separator: " "), to: addressFile)
+        try Files.write(addresses.sorted().map(\.description).joined(separator: " "), to: addressFile)
     }
 
     /// Adds the host's addresses to the loopback interface. Addresses that the host already had are the operator's, and stay when the

@@ -355,7 +355,7 @@ extension Simulator {
         let (path, text) = (name.listName.path, "\(name.rule): \(name.text)")
         switch name.listName.kind {
         case .securityGroup: noteDevice("group", path, text)
-        case .chain: noteDevice("rule", path, text)
+        case .chain: verdict.trace.append(TraceLine(stage: "rule", object: "\(path)", text: text, rule: name.rule))
         case .nat, .vip: noteDevice("rule", path, "\(name.listName.kind.rawValue) \(text)")
         }
     }

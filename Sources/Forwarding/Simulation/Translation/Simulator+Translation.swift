@@ -251,7 +251,8 @@ extension Simulator {
         guard mayBegin, translating.tuple != nil else { return refuse(.noTranslation, place) }
         if isTracing {
             noteTranslation(
-                "DNAT \(name(key.ipDestination, key.destinationPort)) -> \(name(address, port)), \(why())", place
+                "DNAT \(name(key.ipDestination, key.destinationPort)) -> \(name(address, port)), \(why())", place,
+                server: address, port: port ?? key.destinationPort
             )
         }
         verdict.mask.includeDestination(prefix: 128)
@@ -277,7 +278,9 @@ extension Simulator {
         }
         if isTracing {
             let text = match.side == .reply ? "reply to" : "existing connection"
-            noteTranslation("\(text) \(match.original), mapped to \(match.reply.reversed)", place)
+            noteTranslation(
+                "\(text) \(match.original), mapped to \(match.reply.reversed)", place, server: key.ipDestination,
+                port: key.destinationPort)
         }
         use(match.original, match.reply, isNew: false, isReturn: match.side == .reply, place)
         return true

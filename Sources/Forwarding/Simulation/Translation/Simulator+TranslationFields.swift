@@ -55,8 +55,11 @@ extension Simulator {
         verdict.edit = edit
     }
 
-    mutating func noteTranslation(_ text: String, _ place: FilterContext) {
-        note("nat", router: portRecords[Int(place.inPort)].device, text)
+    mutating func noteTranslation(
+        _ text: String, _ place: FilterContext, server: IPAddress? = nil, port: UInt16? = nil
+    ) {
+        let router = fabric.routerPaths[Int(portRecords[Int(place.inPort)].device)]
+        verdict.trace.append(TraceLine(stage: "nat", object: "\(router)", text: text, server: server, serverPort: port))
     }
 
     mutating func name(_ address: IPAddress, _ port: UInt16?) -> String {

@@ -33,7 +33,7 @@ package struct NetworkPolicy: Sendable, Equatable {
     let directions: [Direction]
     private(set) var rules: [Direction: [Rule]] = [:]
     /// If set, the policy has no rules. If its own selector is at fault, it selects its whole namespace.
-    private(set) var defect: Untranslatable?
+    private(set) var defect: Explanation?
 
     private static let maxExceptions = 1024
 
@@ -44,7 +44,7 @@ package struct NetworkPolicy: Sendable, Equatable {
         directions = Direction.allCases.filter {
             types.isEmpty ? $0 == .ingress || !spec.list("egress").isEmpty : types.contains($0.rawValue)
         }
-        do throws(Untranslatable) {
+        do throws(Explanation) {
             target.pods = try LabelSelector(spec["podSelector"] ?? .null)
             for direction in directions {
                 for item in spec.list(direction.rawValue) {
@@ -63,11 +63,11 @@ package struct NetworkPolicy: Sendable, Equatable {
         rules.values.joined().flatMap(\.ports).contains { if case .named = $0 { true } else { false } }
     }
 
-    private static func peer(_ value: Value, in namespace: String) throws(Untranslatable) -> Peer {
+    private static func peer(_ value: Value, in namespace: String) throws(Explanation) -> Peer {
         // A later Kubernetes may have keys that narrow a peer.
         let keys = value.members.filter { !$0.value.isNull }.map(\.key)
         guard !keys.isEmpty, keys.allSatisfy(["ipBlock", "podSelector", "namespaceSelector"].contains) else {
-            throw Untranslatable("a peer is neither an ipBlock nor a selector")
+            throw Explanation("a peer is neither an ipBlock nor a selector")
         }
         guard keys.contains("ipBlock"), let block = value["ipBlock"] else {
             let scope: PodSelection.Scope =
@@ -77,17 +77,17 @@ package struct NetworkPolicy: Sendable, Equatable {
         }
         let exceptions = block.list("except").map(\.network)
         guard let network = block["cidr"]?.network, !exceptions.contains(nil), exceptions.count <= maxExceptions else {
-            throw Untranslatable("an ipBlock has an invalid network, or more than \(maxExceptions) exceptions")
+            throw Explanation("an ipBlock has an invalid network, or more than \(maxExceptions) exceptions")
         }
         return .networks(Set(network.subtracting(exceptions.compactMap(\.self))))
     }
 
-    private static func ports(_ items: [Value]) throws(Untranslatable) -> [Ports] {
+    private static func ports(_ items: [Value]) throws(Explanation) -> [Ports] {
         if items.isEmpty { return [.all] }
         var (others, ranges): ([Ports], [PublishedPort.Transport: Set<PortRange>]) = ([], [:])
         for item in items {
             guard let transport = item.transport else {
-                throw Untranslatable("a port's protocol isn't TCP, UDP or SCTP")
+                throw Explanation("a port's protocol isn't TCP, UDP or SCTP")
             }
             if let first = item["port"]?.port {
                 ranges[transport, default: []].insert(PortRange(first, max(first, item["endPort"]?.port ?? first)))

@@ -93,13 +93,6 @@ package struct NodeAddresses: Sendable, Equatable {
     }
 }
 
-/// The reason why a resource, or a part of it, has no effect.
-struct Untranslatable: Error, Equatable, CustomStringConvertible {
-    let description: String
-
-    init(_ description: String) { self.description = description }
-}
-
 extension Value {
     func list(_ key: String) -> [Value] { self[key]?.items ?? [] }
 

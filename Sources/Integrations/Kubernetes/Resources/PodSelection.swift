@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import Fields
 import Topology
+import Wire
 
 /// A label selector in a canonical form.
 struct LabelSelector: Sendable, Hashable {
@@ -18,14 +19,14 @@ struct LabelSelector: Sendable, Hashable {
     /// Selects everything.
     init() {}
 
-    init(_ value: Value) throws(Untranslatable) {
+    init(_ value: Value) throws(Explanation) {
         requirements = (value["matchLabels"]?.members ?? []).map {
             Requirement(key: $0.key, values: [$0.value.text ?? ""], isNegated: false)
         }
         for item in value.list("matchExpressions") {
             guard let key = item["key"]?.text, let operation = item["operator"]?.text,
                 ["In", "NotIn", "Exists", "DoesNotExist"].contains(operation)
-            else { throw Untranslatable("a selector has an unknown operator") }
+            else { throw Explanation("a selector has an unknown operator") }
             let values = ["In", "NotIn"].contains(operation) ? item.list("values").compactMap(\.text).sorted() : nil
             requirements.append(
                 Requirement(key: key, values: values, isNegated: ["NotIn", "DoesNotExist"].contains(operation)))

@@ -5,6 +5,7 @@ import Fields
 import Kubernetes
 import NIOCore
 import Synchronization
+import Wire
 
 /// Keeps a decoded copy of one collection of Kubernetes objects, and reports its changes.
 package final class Informer<Object: Sendable & Equatable>: Sendable {
@@ -42,8 +43,8 @@ package final class Informer<Object: Sendable & Equatable>: Sendable {
 
     /// Returns when the task is cancelled.
     package func run() async {
-        let shortestBackoff = Duration.milliseconds(100)
-        var (backoff, limit) = (shortestBackoff, Self.pageSize)
+        var backoff = Backoff(Duration.milliseconds(100)...Duration.seconds(2))
+        var limit = Self.pageSize
         while !Task.isCancelled {
             let started = ContinuousClock.now
             do {
@@ -59,10 +60,9 @@ package final class Informer<Object: Sendable & Equatable>: Sendable {
                 report("\(error)")
             }
             if started.duration(to: .now) > .seconds(5) {
-                backoff = shortestBackoff
+                backoff.reset()
             } else {
-                try? await Task.sleep(for: backoff)
-                backoff = min(backoff * 2, .seconds(2))
+                try? await Task.sleep(for: backoff.next())
             }
         }
     }

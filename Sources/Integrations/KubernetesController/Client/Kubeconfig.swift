@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import Fields
 import FoundationEssentials
+import Linux
 import Manifest
 import Store
 
@@ -15,7 +16,7 @@ package struct Kubeconfig: Sendable, Equatable {
             case .inline(let text): return text
             case .file(let path):
                 guard let bytes = try Files.read(path) else { throw KubernetesError("\(path) doesn't exist") }
-                return String(decoding: bytes, as: UTF8.self)
+                return ManifestFile.text(of: bytes)
             }
         }
     }

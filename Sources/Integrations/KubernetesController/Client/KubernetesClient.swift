@@ -122,7 +122,8 @@ package struct KubernetesClient: Sendable {
             if !hasResponse { servers.skip(server) }
             throw error as? KubernetesError
                 ?? KubernetesError(
-                    "\(request): " + "\(error)".prefix { $0 != "\n" }.replacing("the node", with: "the API server"))
+                    "\(request): "
+                        + ((error as? ClientError)?.cause(naming: "the API server") ?? Explanation(of: error).cause))
         }
     }
 

@@ -11,6 +11,7 @@ import Linux
 import Machines
 import Store
 import Topology
+import Wire
 
 /// The operator's commands that ``LifecycleController`` runs, with their usual safety checks.
 package protocol ClusterAdministration: ReplicatedNode {
@@ -91,11 +92,9 @@ package struct LifecycleController: Reconciler {
                 try Task.checkCancellation()
                 try await body()
             } catch {
-                let lines = ((error as? APIError)?.message ?? "\(error)").split(separator: "\n    ", maxSplits: 1)
+                let why = Explanation(of: error)
                 alarms.append(
-                    Alarm(
-                        .kubernetesNode, about: task, "can't \(task): \(lines.first ?? "")",
-                        remedy: lines.count > 1 ? String(lines[1]) : remedy))
+                    Alarm(.kubernetesNode, about: task, "can't \(task): \(why.cause)", remedy: why.remedy ?? remedy))
             }
         }
         try await replica.barrier()

@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 import CLinux
-import CPod
 import Founding
 import Glibc
 import Linux
@@ -93,7 +92,7 @@ final class HostLease {
                     key: Int32(index << 16) + Int32(command.last.flatMap { UInt16($0) } ?? 0), descriptors: [])
                 for number in STDIN_FILENO...STDERR_FILENO {
                     let copy = try SystemError.check(
-                        cpod_copy_descriptor(pidfd, number), "copy a descriptor of \(command[0])")
+                        cl_copy_descriptor(pidfd, number), "copy a descriptor of \(command[0])")
                     helper.descriptors.append(Descriptor(copy))
                     try SystemError.check(
                         Int32(cl_send_descriptor(connection, helper.key, copy)), "send a descriptor of \(command[0])")

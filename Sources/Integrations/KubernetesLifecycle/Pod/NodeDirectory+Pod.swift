@@ -31,7 +31,7 @@ extension NodeDirectory {
     private var enrollmentFile: String { path + "/enrollment" }
 
     /// `nil` if no pod has used the directory.
-    var podPhase: PodPhase? { shortText(of: "\(path)/\(Self.phaseFile)").flatMap { PodPhase(rawValue: $0) } }
+    var podPhase: PodPhase? { Files.text(of: "\(path)/\(Self.phaseFile)").flatMap { PodPhase(rawValue: $0) } }
 
     var hasMember: Bool { podPhase == .member && isInUse }
 
@@ -40,7 +40,7 @@ extension NodeDirectory {
     }
 
     var enrollment: Enrollment? {
-        let words = (shortText(of: enrollmentFile) ?? "").split(separator: " ").map(String.init)
+        let words = (Files.text(of: enrollmentFile) ?? "").split(separator: " ").map(String.init)
         return words.count == 2 ? Enrollment(kubernetesID: words[0], node: words[1]) : nil
     }
 
@@ -54,7 +54,7 @@ extension NodeDirectory {
     /// A repeated join keeps its key and thus its ID, but the cluster refuses the ID of a removed member.
     func discardJoinKey(ifAmong removed: [String]) {
         let file = path + "/joining"
-        guard let pem = shortText(of: file), let key = try? PrivateKey(pem: pem).publicKeyPEM() else { return }
+        guard let pem = Files.text(of: file), let key = try? PrivateKey(pem: pem).publicKeyPEM() else { return }
         if removed.contains(Founding.nodeID(publicKey: key).description) { Files.remove(file) }
     }
 
@@ -70,7 +70,7 @@ extension NodeDirectory {
     }
 
     /// IDs of the clusters that this node has left or was recovered from. A restored etcd may name them again.
-    var replacedClusters: [String] { (shortText(of: replacedFile) ?? "").split(separator: " ").map(String.init) }
+    var replacedClusters: [String] { (Files.text(of: replacedFile) ?? "").split(separator: " ").map(String.init) }
 
     func noteReplacement(of cluster: String) throws {
         let clusters = (replacedClusters.filter { $0 != cluster } + [cluster]).suffix(Self.mostReplaced)
@@ -78,7 +78,7 @@ extension NodeDirectory {
     }
 
     /// The ID of the cluster that this node has to recover from before it starts again.
-    var pendingRecovery: String? { shortText(of: recoveryFile) }
+    var pendingRecovery: String? { Files.text(of: recoveryFile) }
 
     func setPendingRecovery(from cluster: String?) throws {
         if let cluster { try Files.replace(recoveryFile, Array(cluster.utf8)) } else { Files.remove(recoveryFile) }

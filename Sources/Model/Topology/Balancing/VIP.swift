@@ -100,6 +100,8 @@ extension VIP: TenantObject, OwnableObject {
     package func check(in topology: Topology, _ found: inout [Problem]) { topology.check(self, &found) }
 
     package func reservedChange(from old: VIP?) -> String? {
+        // A tenant couldn't undo this. It can still delete the VIP.
+        if let old, old.isPublished && !isPublished || old.isAnnounced && !isAnnounced { return "published VIPs" }
         let isSame =
             (old?.addresses, old?.transport, old?.port, old?.hosts, old?.router) == (
                 addresses, transport, port, hosts, router

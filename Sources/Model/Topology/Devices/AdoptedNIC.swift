@@ -9,6 +9,12 @@ package struct AdoptedNIC: Record {
     package var interface: String?
     package var deletedAt: UInt32?
 
+    /// The project of an Incus or LXD instance, unless it is the default one. Projects may have untrusted users.
+    var project: String? {
+        let words = id.split(separator: " ")
+        return words.count > 1 && ["incus", "lxd"].contains(words[0]) && words[1] != "default" ? String(words[1]) : nil
+    }
+
     package static let blank = AdoptedNIC()
     package static let fields: [Field] = [
         Field("id", \.id, .line, "The hypervisor's ID for the NIC").required(),

@@ -38,6 +38,9 @@ package struct Bridge: Sendable, Equatable {
     /// Covers a stopped guest that is moved between hypervisors, and for a while belongs to neither.
     package var guestRetentionSeconds: UInt32 = 600
 
+    /// Declarations for containers and guests, sorted by name.
+    package var workloads: [WorkloadSettings] = []
+
     package init(path: DevicePath) { self.path = path }
 }
 
@@ -96,6 +99,12 @@ extension Bridge: TenantObject, OwnableObject {
             "Seconds that the port of a deleted `hostBridge` guest is kept"
         )
         .changed(by: .operators).since(12),
+        Field(
+            "workloads", \.workloads, WorkloadSettings.declarations,
+            "Settings for containers and guests, by name or pattern; 1,024 at most. Unchanged if omitted"
+        )
+        .labeled("workload").since(WorkloadSettings.format)
+        .planned { $0.workloads.map { ("workload \($0.name)", $0.value(.manifest).words()) } },
         Field("floodKey", .number(0...0xff_ffff), "Tunnel key for flooded frames. Read-only", get: \.floodKey).only(
             in: .api
         )
@@ -112,9 +121,22 @@ extension Bridge: TenantObject, OwnableObject {
         set { floodKey = newValue ?? 0 }
     }
 
+    package mutating func inherit(from topology: Topology, _ given: Value, _ dialect: Dialect) {
+        // Older clients drop the fields that they don't know.
+        if dialect == .api, given["workloads"] == nil { workloads = topology.bridges[path]?.workloads ?? [] }
+    }
+
+    package func reservedChange(from old: Bridge?) -> String? {
+        namesWithQuality == old?.namesWithQuality ?? [] ? nil : "workloads qos"
+    }
+
+    package var reservedDeletion: String? { namesWithQuality.isEmpty ? nil : "workloads qos" }
+
+    private var namesWithQuality: [String] { workloads.filter { $0.quality != nil }.map(\.name) }
+
     package func check(in topology: Topology, _ found: inout [Problem]) {
-        for range in assignable
-        where range.count == 0 || !subnets.contains(where: { $0.contains(range.first) && $0.contains(range.last) }) {
+        let subnets = PrefixIndex(assignable.isEmpty ? [] : subnets)
+        for range in assignable where range.count == 0 || !subnets.hasPrefix(from: range.first, to: range.last) {
             found.add(
                 path, "assign \(range) is not a valid range in the bridge's subnets",
                 remedy: "write FIRST-LAST, both in one subnet")
@@ -130,6 +152,7 @@ extension Bridge: TenantObject, OwnableObject {
         {
             found.add(path, "hostBridge \(hostBridge) already belongs to \(other)", remedy: "choose another name")
         }
+        topology.checkDeclarations(of: self, &found)
         topology.checkDHCP(of: self, &found)
         topology.checkAdvertised(of: self, &found)
         if let names { topology.check(names, of: self, &found) }
@@ -137,5 +160,9 @@ extension Bridge: TenantObject, OwnableObject {
 }
 
 extension Bridge {
-    package var networks: [Prefix] { subnets + dhcp.map(\.subnet).filter { !subnets.contains($0) } }
+    package var networks: [Prefix] {
+        if dhcp.isEmpty { return subnets }
+        let known = Set(subnets)
+        return subnets + dhcp.map(\.subnet).filter { !known.contains($0) }
+    }
 }

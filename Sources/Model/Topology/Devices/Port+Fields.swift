@@ -139,7 +139,7 @@ extension Port: OwnableObject {
             get: \.bgp.snippet, set: { $0.bgp.snippet = $1 }
         )
         .only(if: \.isOfRouter).changed(by: .operators).secret("# hidden")
-        .planned { $0.bgp.snippet.map { [("snippet", "\($0.utf8.count) bytes, no. \(stableHash($0) % 4096)")] } ?? [] },
+        .planned { $0.bgp.snippet.map { [("snippet", Metadata.summary(ofSecret: $0))] } ?? [] },
         Field(
             "daemon", .choice, "Router ports: routing daemon of an uplink", get: \.bgp.daemon,
             set: { $0.bgp.daemon = $1 }
@@ -235,6 +235,16 @@ extension Port: OwnableObject {
             set: { $0.scheduledOn = $1 }
         )
         .changed(by: .operators).only(in: .api).since(KubernetesCluster.dedicatedHostsFormat),
+        Field(
+            "workload", .optional(.line), "Name that the bridge's `workloads` match, if it isn't the port's. Read-only",
+            get: \.workloadName, set: { $0.workloadName = $1 }
+        )
+        .changed(by: .operators).only(in: .api).since(WorkloadSettings.format),
+        Field(
+            "undeclared", WorkloadSettings.replaced, "Values that the bridge's `workloads` have replaced. Read-only",
+            get: \.undeclared, set: { $0.undeclared = $1 }
+        )
+        .only(in: .api).since(WorkloadSettings.format),
         originField,
         Field("tunnelKey", .number(0...0xff_ffff), "Tunnel key of the port. Read-only", get: \.tunnelKey)
             .only(in: .api).always(),
@@ -244,7 +254,9 @@ extension Port: OwnableObject {
         "has more than 16 networks", "use fewer, larger networks"
     ) { $0.items.count > 16 }
 
-    private static let labelMap = Form<[String: String]>.dictionary(.name, .line).refusing(
+    static let maxAliases = 16
+
+    static let labelMap = Form<[String: String]>.dictionary(.name, .line).refusing(
         "has more than 16 entries", "remove some"
     ) { $0.members.count > 16 }
 
@@ -352,5 +364,7 @@ extension Form<String> {
 }
 
 extension Form<Set<String>> {
-    package static let aliases = set(.name).refusing("has more than 16 names", "remove some") { $0.items.count > 16 }
+    package static let aliases = set(.name).refusing("has more than 16 names", "remove some") {
+        $0.items.count > Port.maxAliases
+    }
 }

@@ -49,7 +49,7 @@ extension Router: TenantObject, OwnableObject {
         Field("inbound", \.filters.inbound, .optional(.name), "Chain for packets before routing").naming("chain"),
         Field("outbound", \.filters.outbound, .optional(.name), "Chain for routed packets").naming("chain"),
         Field("nat", \.translation.rules, .records(), "NAT rules, in order").labeled("nat rule")
-            .planned { $0.translation.rules.map { ("nat \($0.id)", $0.description) } },
+            .planned { $0.translation.rules.map { ("nat \($0.id)", $0.description.commented($0.comment)) } },
         Field("floating", \.translation.floating, FloatingAddress.all, "Floating IPs (one-to-one NAT)")
             .labeled("floating IP").planned {
                 $0.translation.floating.map { ("floating \($0.address)", $0.machine) }

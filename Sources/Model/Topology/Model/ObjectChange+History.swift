@@ -27,6 +27,34 @@ extension ObjectChange {
         return new == old
     }
 
+    /// False if only labels, descriptions or cloud-init settings change, so that no packet fares differently.
+    package var affectsPackets: Bool {
+        func essence(_ object: TopologyObject?) -> TopologyObject? {
+            if var port = object?.as(Port.self) {
+                port.userLabels = [:]
+                port.metadata = Metadata()
+                port.undeclared = WorkloadSettings()
+                return TopologyObject(port)
+            }
+            guard var bridge = object?.as(Bridge.self) else { return object }
+            bridge.comment = nil
+            bridge.metadata = Metadata()
+            // Declarations take effect through the ports, which then change too.
+            bridge.workloads = []
+            return TopologyObject(bridge)
+        }
+        return key.kind != Protection.kind && essence(before) != essence(after)
+    }
+
+    /// The change as a caller sees it who may not see secrets.
+    package var withoutSecrets: ObjectChange {
+        func hidden(_ object: TopologyObject?) -> TopologyObject? {
+            var copy = object
+            return copy?.content.hideSecrets(path: key.name) == true ? copy : nil
+        }
+        return ObjectChange(key: key, before: hidden(before), after: hidden(after))
+    }
+
     /// The fields that changed, as plans show them. Secrets are only named.
     package var lines: [String] {
         var (old, new) = (before, after)

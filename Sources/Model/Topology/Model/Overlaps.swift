@@ -17,6 +17,14 @@ struct PrefixIndex {
         lengths.compactMap { $0 <= address.family.width ? positions[Prefix(address, length: $0)] : nil }.min()
     }
 
+    /// Whether one prefix contains both addresses.
+    func hasPrefix(from first: IPAddress, to last: IPAddress) -> Bool {
+        lengths.contains { length in
+            guard length <= first.family.width, case let prefix = Prefix(first, length: length) else { return false }
+            return positions[prefix] != nil && prefix.contains(last)
+        }
+    }
+
     /// For each prefix, the first one that overlaps it. That may be the prefix itself.
     var firstOverlaps: [Int] {
         var first = Array(prefixes.indices)

@@ -82,6 +82,16 @@ package struct Plan: Sendable, Equatable {
         items.sort { ($0.action == .delete ? 0 : 1, $0.key) < ($1.action == .delete ? 0 : 1, $1.key) }
     }
 
+    /// Leaves out the differences between secrets, which would confirm a guess.
+    package mutating func ignoreSecrets(in current: Topology) {
+        items = items.compactMap { item in
+            guard item.action == .update else { return item }
+            let change = ObjectChange(key: item.key, before: current[item.key], after: item.object).withoutSecrets
+            guard let before = change.before, let after = change.after, before != after else { return nil }
+            return Item(action: .update, key: item.key, object: after, changes: Plan.changes(before, after))
+        }
+    }
+
     static func changes(_ before: TopologyObject, _ after: TopologyObject) -> [String] {
         if before.withoutRecords == after.withoutRecords { return [] }
         func compare<T: ObjectType>(_ new: T) -> [String] { before.as(T.self).map(new.changes) ?? [] }

@@ -42,7 +42,7 @@ extension Topology {
             for port in (condition.inPorts?.value ?? []).union(condition.outPorts?.value ?? []).sorted() {
                 // Each suggestion compares the name with all ports.
                 guard found.count < Problem.maxReported, let path = PortPath("\(tenant)/\(port)"), ports[path] == nil,
-                    known.ports[path] == nil
+                    known.ports[path] == nil, !isDeclared(path)
                 else {
                     continue
                 }

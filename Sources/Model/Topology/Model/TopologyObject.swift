@@ -72,6 +72,8 @@ package struct TopologyObject: Sendable, Equatable {
         value = value.merging(patch)
         // An owner that is only left out would stay.
         if patch["owner"]?.isNull == true { value["owner"] = "none" }
+        if patch["workloads"]?.isNull == true, kind == Bridge.kind { value["workloads"] = [] }
+        if patch["strict"]?.isNull == true, kind == Protection.kind { value["strict"] = false }
         return value
     }
 

@@ -43,6 +43,10 @@ package struct Rule: Sendable, Equatable {
     package var id: String
     package var condition: Condition
     package var action: Action
+    package var comment: String?
+
+    /// The first command format in which rules have descriptions.
+    package static let descriptionFormat: UInt8 = 15
 
     package init(id: String, condition: Condition = Condition(), action: Action) {
         self.id = id
@@ -73,11 +77,12 @@ extension Chain: TenantObject, OwnableObject {
     package static let fields = settings + ownershipFields
     private static let settings: [Field] = [
         Field("rules", \.rules, .records().protecting(unless: "[]"), "The rules, in order").labeled("rule").always()
-            .planned { $0.rules.map { ("rule \($0.id)", $0.description) } }
+            .planned { $0.rules.map { ("rule \($0.id)", $0.description.commented($0.comment)) } }
     ]
 
     package static func details(of chain: Value) -> (columns: [Column], rows: [Value])? {
-        ([Column("id", title: "RULE"), Column("action"), Column("match")], chain["rules"]?.items ?? [])
+        let rules = chain["rules"]?.items ?? []
+        return ([Column("id", title: "RULE"), Column("action"), Column("match")] + rules.descriptionColumn, rules)
     }
 
     package func check(in topology: Topology, _ found: inout [Problem]) { topology.check(self, &found) }
@@ -91,10 +96,21 @@ extension Rule: Record {
         Field("match", \.condition, Condition.inRule, "Packets that the rule matches").inline().usually("all"),
         Field("action", \.action, actions, "Action for matching packets").required().mentioning(
             .name(kinds: ["chain"], prefix: "jump ")),
+        Field("description", \.comment, .optional(.line), "Free-form description").since(Rule.descriptionFormat),
     ]
 
     private static let actions = Form<Action>.described(
         "accept, drop, reject, return, continue, log or jump CHAIN",
         .string(pattern: "^(accept|drop|reject|return|continue|log|jump [0-9A-Za-z][0-9A-Za-z._-]{0,62})$"),
         parse: Action.init)
+}
+
+extension String {
+    /// A rule's line in plans, with its description.
+    func commented(_ comment: String?) -> String { comment.map { "\(self) (\($0))" } ?? self }
+}
+
+extension [Value] {
+    /// Only if one of these rules has a description.
+    var descriptionColumn: [Column] { contains { $0["description"] != nil } ? [Column("description")] : [] }
 }

@@ -64,10 +64,10 @@ extension Condition: Record, CustomStringConvertible {
                 set: { $0[keyPath: path] = $1.map { Match($0, isInverted: isInverted) } }
             ).mentioning(mention)
         }
-        return [
-            field(name, isInverted: false),
-            field("not\(name.prefix(1).uppercased())\(name.dropFirst())", isInverted: true).excludes(name),
-        ]
+        let plain = field(name, isInverted: false)
+        let inverse = field("not\(name.prefix(1).uppercased())\(name.dropFirst())", isInverted: true).excludes(name)
+        // The key of security groups.
+        return name == "destinationPort" ? [plain.aliased("port"), inverse.aliased("notPort")] : [plain, inverse]
     }
 
     private static let portGroup = Key.Mention.name(kinds: ["port-group", "security-group"])

@@ -35,9 +35,11 @@ package enum Party: Hashable, Sendable {
 }
 
 /// The reason why a short name can't be used.
-package struct NameProblem: Error, Sendable {
+package struct NameProblem: ExplainedError, Sendable {
     package var isAmbiguous: Bool
     package var problem: Problem
+
+    package var explanation: Explanation { problem.explanation }
 }
 
 /// Short names: leading parts may be left out where the rest is unique.

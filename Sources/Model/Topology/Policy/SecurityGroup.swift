@@ -47,6 +47,7 @@ package struct SecurityRule: Sendable, Hashable {
     /// ICMP or ICMPv6 type.
     package var icmp: ICMPMatch?
     package var remote = Remote.anyone
+    package var comment: String?
 
     /// A rule for everything.
     package init(id: String) { self.id = id }
@@ -138,24 +139,34 @@ extension SecurityGroup: TenantObject, OwnableObject {
     package static let columns = [Column(counting: "in"), Column(counting: "out", empty: "everything")]
     package static let fields = settings + ownershipFields
     private static let settings: [Field] = [
-        Field("in", \.inward, rules, "Rules that allow inbound traffic to the group's workloads; 512 at most").always(
+        Field(
+            "in", \.inward, rules(remote: "source"),
+            "Rules that allow inbound traffic to the group's workloads; 512 at most"
+        ).always(
             in: .api
         )
-        .labeled("in rule").planned { $0.inward.map { ("in \($0.id)", $0.description) } },
+        .labeled("in rule").planned { $0.inward.map { ("in \($0.id)", $0.description.commented($0.comment)) } },
         Field(
-            "out", \.outward, rules.protecting(unless: "out: []"),
+            "out", \.outward, rules(remote: "destination").protecting(unless: "out: []"),
             "Rules that allow outbound traffic from the group's workloads; 512 at most"
         )
-        .usually("all").labeled("out rule").planned { $0.outward.map { ("out \($0.id)", $0.description) } },
+        .usually("all").labeled("out rule").planned {
+            $0.outward.map { ("out \($0.id)", $0.description.commented($0.comment)) }
+        },
     ]
 
-    private static let rules = Form<[SecurityRule]>.records(.record().protecting(unless: "- {}"))
+    private static func rules(remote: String) -> Form<[SecurityRule]> {
+        .records(.record(fields: SecurityRule.keys(remote: remote)).protecting(unless: "- {}"))
+    }
 
     package static func details(of group: Value) -> (columns: [Column], rows: [Value])? {
         let rows = ["in", "out"].flatMap { way in
             (group[way]?.items ?? []).map { Value(.object($0.members + [.init("way", .string(way))])) }
         }
-        return ([Column("way"), Column("id"), Column("match", title: "ALLOWS", empty: "everything")], rows)
+        return (
+            [Column("way"), Column("id"), Column("match", title: "ALLOWS", empty: "everything")]
+                + rows.descriptionColumn, rows
+        )
     }
 
     package func check(in topology: Topology, _ found: inout [Problem]) { topology.check(self, &found) }
@@ -164,39 +175,50 @@ extension SecurityGroup: TenantObject, OwnableObject {
 extension SecurityRule: Record {
     package static let blank = SecurityRule(id: "")
     package static let spelling = Spelling("SecurityRule")
-    package static let fields: [Field] = [
-        Field("id", \.id, .name, "ID shown in command output").usually("its position in the list"),
-        Field("match", \.match, .record(.lists, fields: matchFields), "Packets that the rule allows").inline(),
-    ]
+    package static let fields: [RecordField<SecurityRule>] = keys(remote: "source")
 
-    private static let matchFields: [Field] = [
-        Field("protocol", \.ipProtocol, .optional(.ipProtocol), "IP protocol").usually("all"),
-        Field("port", \.ports, .set(.portRange).protecting(unless: "port: []"), "Destination ports").usually("all"),
-        Field("icmp", \.icmp, .optional(.icmp), "ICMP type").usually("all"),
-        Field(
-            "network", Form<Set<Prefix>>.set(.addressOrNetwork).nonEmpty, "Remote addresses or networks",
-            get: { if case .networks(let all) = $0.remote { all } else { [] } }, set: { $0.remote = .networks($1) }
-        ).usually("all"),
-        Field(
-            "group", Form<String>.name, "Remote security group, instead of `network`",
-            get: { if case .group(let name) = $0.remote { name } else { "" } }, set: { $0.remote = .group($1) }
-        ).excludes("network").mentioning(.name(kinds: ["security-group"])),
-        Field(
-            "addressGroup", Form<String>.name, "Remote address group, instead of `network`",
-            get: { if case .addressGroup(let name) = $0.remote { name } else { "" } },
-            set: { $0.remote = .addressGroup($1) }
-        ).excludes("network", "group").mentioning(.name(kinds: ["address-group"])),
-    ]
-
-    /// The rule without its id.
-    private var match: SecurityRule {
-        get { renamed("") }
-        set { self = newValue.renamed(id) }
+    /// - Parameter remote: the key that a chain has for the other end, `source` or `destination`.
+    static func keys(remote: String) -> [Field] {
+        [
+            Field("id", \.id, .name, "ID shown in command output").usually("its position in the list"),
+            Field("match", \.match, .record(.lists, fields: matchFields(remote)), "Packets that the rule allows")
+                .inline(),
+            Field("description", \.comment, .optional(.line), "Free-form description").since(Rule.descriptionFormat),
+        ]
     }
 
-    private func renamed(_ id: String) -> SecurityRule {
+    private static func matchFields(_ remote: String) -> [Field] {
+        [
+            Field("protocol", \.ipProtocol, .optional(.ipProtocol), "IP protocol").usually("all"),
+            Field("port", \.ports, .set(.portRange).protecting(unless: "port: []"), "Destination ports").usually("all")
+                .aliased("destinationPort"),
+            Field("icmp", \.icmp, .optional(.icmp), "ICMP type").usually("all"),
+            Field(
+                "network", Form<Set<Prefix>>.set(.addressOrNetwork).nonEmpty, "Remote addresses or networks",
+                get: { if case .networks(let all) = $0.remote { all } else { [] } }, set: { $0.remote = .networks($1) }
+            ).usually("all").aliased(remote),
+            Field(
+                "group", Form<String>.name, "Remote security group, instead of `network`",
+                get: { if case .group(let name) = $0.remote { name } else { "" } }, set: { $0.remote = .group($1) }
+            ).excludes("network").mentioning(.name(kinds: ["security-group"])),
+            Field(
+                "addressGroup", Form<String>.name, "Remote address group, instead of `network`",
+                get: { if case .addressGroup(let name) = $0.remote { name } else { "" } },
+                set: { $0.remote = .addressGroup($1) }
+            ).excludes("network", "group").mentioning(.name(kinds: ["address-group"])).aliased(remote + "Group"),
+        ]
+    }
+
+    /// The rule without its id and description.
+    private var match: SecurityRule {
+        get { labeled(like: .blank) }
+        set { self = newValue.labeled(like: self) }
+    }
+
+    private func labeled(like other: SecurityRule) -> SecurityRule {
         var rule = self
-        rule.id = id
+        rule.id = other.id
+        rule.comment = other.comment
         return rule
     }
 }

@@ -51,8 +51,3 @@ extension Topology {
         return defaults.limits[limit] ?? limit.standard
     }
 }
-
-extension TopologyDifference {
-    /// Whether ``Topology/limit(_:of:)`` may have changed for some tenant.
-    package var changesLimits: Bool { !settings.isEmpty || !self[TenantDefaults.kind].isEmpty }
-}

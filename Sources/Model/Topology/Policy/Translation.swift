@@ -83,6 +83,7 @@ package struct TranslationRule: Sendable, Hashable {
     /// May use only fields that are constant within a connection.
     package var condition: Condition
     package var action: Action
+    package var comment: String?
 
     package init(id: String, condition: Condition = Condition(), action: Action) {
         self.id = id
@@ -181,6 +182,7 @@ extension TranslationRule: Record {
         Field("id", \.id, .name, "ID shown in command output").usually("its position in the list"),
         Field("match", \.condition, Condition.inRule, "Connections that the rule matches").inline().usually("all"),
         Field("action", \.action, actions, "NAT action for matching connections").required(),
+        Field("description", \.comment, .optional(.line), "Free-form description").since(Rule.descriptionFormat),
     ]
 
     private static let actions = Form<Action>.described(

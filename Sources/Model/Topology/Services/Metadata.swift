@@ -28,7 +28,12 @@ package struct Metadata: Sendable, Equatable {
 
     /// The line of ``userData`` in plans, which doesn't show it.
     var planned: [(label: String, text: String)] {
-        userData.map { [("userData", "\($0.utf8.count) bytes, no. \(stableHash($0) % 4096)")] } ?? []
+        userData.map { [("userData", Self.summary(ofSecret: $0))] } ?? []
+    }
+
+    /// Tells two versions of a secret text apart, without showing them.
+    static func summary(ofSecret text: String) -> String {
+        text == hidden ? "(hidden)" : "\(text.utf8.count) bytes, no. \(stableHash(text) % 4096)"
     }
 }
 

@@ -320,7 +320,7 @@ extension Topology {
     /// Sources of a mirror that are not there.
     package func missingSources(of mirror: Mirror) -> [String] {
         mirror.sources.sorted().filter { source in
-            if let port = mirror.port(of: source) { return ports[port] == nil }
+            if let port = mirror.port(of: source) { return ports[port] == nil && !isDeclared(port) }
             let device = mirror.device(of: source)
             return bridges[device] == nil && routers[device] == nil
         }

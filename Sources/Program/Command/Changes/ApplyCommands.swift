@@ -22,7 +22,6 @@ struct ManifestOptions: ParsableArguments {
     @Flag(help: "Keep objects that the manifest omits. Unlike with --merge, objects in the manifest are replaced.")
     var keep =
         false
-    @Flag(help: "Allow deleting ports that are in use, even in a protected tenant.") var allowDisconnect = false
 
     func validate() throws {
         if paths.isEmpty, files.isEmpty {
@@ -31,11 +30,11 @@ struct ManifestOptions: ParsableArguments {
     }
 
     func send(to client: ClientOptions, query: [(String, String)]) async throws -> PlanAnswer {
-        let all = try ManifestFile.files(at: files + paths)
+        let all = try ManifestFile.files(at: files + paths, skip: noteSkipped)
         let body = Array(try ManifestFile.text(joining: all).utf8)
         let name = all.count > 1 ? "the manifests" : all[0] == "-" ? "standard input" : all[0]
         // Older nodes refuse parameters that they don't know. `keep` makes sure that none deletes for a merge.
-        let flags = [("merge", merge), ("keep", keep || merge), ("allowDisconnect", allowDisconnect)].filter(\.1).map {
+        let flags = [("merge", merge), ("keep", keep || merge)].filter(\.1).map {
             ($0.0, "true")
         }
         return try await client.ask { client in
@@ -45,6 +44,9 @@ struct ManifestOptions: ParsableArguments {
         }
     }
 }
+
+/// The objects of a misnamed manifest would be deleted.
+func noteSkipped(_ file: String) { note("warning: skipped \(file), whose name doesn't end in .yaml, .yml or .json") }
 
 /// `selvage apply`.
 struct ApplyCommand: ReportingCommand {
@@ -79,12 +81,19 @@ struct DiffCommand: ReportingCommand {
             or no quorum.
             """)
     @OptionGroup var manifest: ManifestOptions
+    @Flag(help: "Exit with status 2 if a protection or an expectation would refuse the change.") var enforce = false
+    @Flag(help: "Compare as for apply --allow-disconnect.") var allowDisconnect = false
+    @Flag(help: "Skip the list of connections that the change opens and closes.") var noImpact = false
     @OptionGroup var output: OutputOptions
     @OptionGroup var client: ClientOptions
 
     func perform() async throws {
         let plan: PlanAnswer
-        do { plan = try await manifest.send(to: client, query: [("dryRun", "true")]) } catch
+        let query = given([
+            "dryRun": true, "enforce": enforce ? true : nil, "allowDisconnect": allowDisconnect ? true : nil,
+            "impact": noImpact ? false : nil,
+        ])
+        do { plan = try await manifest.send(to: client, query: query) } catch
             where ExitStatus.of(error) == ExitStatus.failed
         { throw Complaint("\(error)", ExitStatus.trouble) }
         try output.show(plan) { Plans.show(plan) }

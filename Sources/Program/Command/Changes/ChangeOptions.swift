@@ -8,19 +8,20 @@ import Topology
 
 /// The options of all commands that print a plan and apply it.
 struct ChangeOptions: ParsableArguments {
-    @Flag(help: "Show the changes without applying them.") var dryRun = false
+    @OptionGroup var preview: DryRunOptions
+    @Flag(help: "Skip the list of connections that the change opens and closes.") var noImpact = false
     @Option(
         help: .init(
             "Roll the change back after this time, such as 90 or 2m, unless you run selvage confirm.",
             valueName: "seconds"),
         transform: seconds)
     var confirm: Int?
-    @OptionGroup var forcing: ForceOption
+    @OptionGroup var forcing: OverrideOptions
     @OptionGroup var waiting: WaitOptions
     @OptionGroup var output: OutputOptions
 
     var query: [(String, String)] {
-        waiting.query + forcing.query + given(["confirm": confirm, "dryRun": dryRun ? true : nil])
+        waiting.query + forcing.query + preview.query + given(["confirm": confirm, "impact": noImpact ? false : nil])
     }
 
     func report(_ plan: PlanAnswer) throws {
@@ -34,6 +35,16 @@ struct ChangeOptions: ParsableArguments {
         }
         return seconds
     }
+}
+
+/// `--dry-run` and its variant for CI jobs.
+struct DryRunOptions: ParsableArguments {
+    @Flag(help: "Show the changes without applying them.") var dryRun = false
+    @Flag(help: "With --dry-run: fail if a protection or an expectation would refuse the change.") var enforce = false
+
+    var query: [(String, String)] { given(["dryRun": dryRun ? true : nil, "enforce": enforce ? true : nil]) }
+
+    func validate() throws { if enforce, !dryRun { throw ValidationError("--enforce needs --dry-run") } }
 }
 
 extension ClientOptions {

@@ -22,23 +22,33 @@ struct ObjectArguments: ParsableArguments {
     var kind: ObjectKind { get throws { try Objects.kind(kindName) } }
 
     func fields(_ words: [String]) throws -> Value {
-        ["fields": try Assignments.fields(words, among: kind.editableKeys)]
+        var (fields, rest) = try FileValues.fields(in: PackedArguments.unpack(words), of: kind)
+        for member in try Assignments.fields(rest, among: kind.editableKeys).members {
+            let earlier = fields[member.key]?.items
+            fields[member.key] = earlier.map { .array($0 + member.value.items) } ?? member.value
+        }
+        return ["fields": fields]
     }
 
     /// - Parameter words: the list's key, then the item. A kind with only one list needs no key.
-    func items(_ words: [String]) throws -> Value {
+    func items(_ packed: [String]) throws -> Value {
+        let words = PackedArguments.unpack(packed)
         let keys = try kind.editableKeys
         let lists = keys.filter { $0.shape == .list }.map(\.name)
         let isImplied = lists.count == 1 && (try? FieldPath(words[0], among: keys)) == nil
         let (list, rest) = isImplied ? (lists[0], words) : (words[0], Array(words.dropFirst()))
         guard !rest.isEmpty, !list.contains("=") else {
             throw Complaint(
-                "specify a list, then the item\n    the lists of a \(kindName) are: \(lists.joined(separator: ", "))",
+                "specify a list, then the item",
+                remedy: "the lists of a \(kindName) are: \(lists.joined(separator: ", "))",
                 ExitStatus.usage)
         }
-        return [
-            "list": .string(list), "items": .array(try Assignments.items(rest, of: FieldPath(list, among: keys).key)),
-        ]
+        let isBlockList =
+            try kind == AddressGroup.kind && list == "addresses" && !rest.contains { $0.isEmpty || $0.hasPrefix("[") }
+        let items =
+            try isBlockList
+            ? FileValues.addresses(in: rest) : Assignments.items(rest, of: FieldPath(list, among: keys).key)
+        return ["list": .string(list), "items": .array(items)]
     }
 }
 
@@ -86,11 +96,13 @@ struct SetCommand: ReportingCommand {
     static let configuration = CommandConfiguration(
         commandName: "set", abstract: "Change an object's settings.",
         discussion: """
-            Keys and values are the same as in manifests. An empty value restores the default.
+            Keys and values are the same as in manifests. An empty value restores the default. The keys addresses, \
+            sshKeys, snippet and userData also take @FILE, or @- for standard input.
 
                 selvage set port shop/lan/vm security=web,ssh
                 selvage set bridge shop/lan dhcp.lease=1h description=
-                selvage set tenant shop protected=true
+                selvage set tenant shop protected=strict
+                selvage set address-group shop/blocked addresses=@drop.txt
 
             \(ExitStatus.help)
             """)

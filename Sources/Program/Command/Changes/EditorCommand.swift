@@ -93,11 +93,12 @@ private struct EditedFile {
                 $0.baseAddress.flatMap { mkdtemp($0) }.map { String(cString: $0) }
             })
         else {
-            throw Complaint("cannot create a temporary directory: \(String(cString: strerror(errno)))\n    set TMPDIR")
+            throw Complaint(
+                "cannot create a temporary directory: \(String(cString: strerror(errno)))", remedy: "set TMPDIR")
         }
         path = directory + "/object.yaml"
         try write(text, to: basePath)
-        try write(text == "{}\n" ? "" : text, to: path)
+        try write(text == "{}\n" ? "" : ManifestWriter.compacting(text), to: path)
     }
 
     /// Runs the editor, and returns the user's text. The comment stands below it, so that line numbers in errors stay right.
@@ -121,7 +122,7 @@ private struct EditedFile {
             signal(SIGINT, interrupt)
         }
         guard status == 0 else {
-            throw Complaint("the editor failed, so nothing was applied\n    check $VISUAL and $EDITOR")
+            throw Complaint("the editor failed, so nothing was applied", remedy: "check $VISUAL and $EDITOR")
         }
         return try text()
     }
@@ -129,15 +130,19 @@ private struct EditedFile {
     /// The keys that the user changed, with the values that they must still have in the cluster.
     func changes() throws -> Value {
         let (base, text) = (try YAMLReader.parse(ManifestFile.text(at: basePath), file: basePath), try text())
+        let shown = try YAMLReader.parse(ManifestWriter.compacting(ManifestFile.text(at: basePath)), file: basePath)
         // An emptied file cancels, as in Git.
         let edited = text.allSatisfy(\.isWhitespace) ? base : try YAMLReader.parse(text, file: path)
         guard edited.isObject else { throw Complaint("\(path): expected KEY: VALUE lines") }
         if let empty = edited.members.first(where: \.value.isNull) {
             throw Complaint(
-                "\(path):\(empty.position.line): \(empty.key) has no value\n    fill it in, or delete the line to restore the default"
+                "\(path):\(empty.position.line): \(empty.key) has no value",
+                remedy: "fill it in, or delete the line to restore the default"
             )
         }
-        let keys = Set((base.members + edited.members).map(\.key)).filter { base[$0] != edited[$0] }
+        let keys = Set((base.members + edited.members).map(\.key)).filter {
+            base[$0] != edited[$0] && shown[$0] != edited[$0]
+        }
         func values(_ record: Value) -> Value { Value(.object(keys.map { .init($0, record[$0] ?? .null) })) }
         return ["fields": values(edited), "expected": values(base)]
     }

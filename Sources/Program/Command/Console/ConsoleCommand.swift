@@ -56,7 +56,7 @@ struct ConsoleCommand: ReportingCommand {
         do {
             return try await HTTPServer(
                 at: place, relay, connectionLimit: Self.connectionLimit, MultiThreadedEventLoopGroup.singleton)
-        } catch { throw Complaint("cannot listen on \(place): \(error)\n    choose another --port or --listen") }
+        } catch { throw Complaint("cannot listen on \(place): \(error)", remedy: "choose another --port or --listen") }
     }
 
     /// All users can read a program's arguments, so the browser gets a private file that leads to the address. Returns that file.

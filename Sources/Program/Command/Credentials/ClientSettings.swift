@@ -2,6 +2,7 @@
 import Fields
 import FoundationEssentials
 import Glibc
+import Linux
 import Store
 
 /// The user's files in `~/.config/selvage`: `server.json` has the default server, and `remotes/NAME.json` a named remote.
@@ -60,7 +61,8 @@ struct ClientSettings {
     }
 
     private func notFound(_ name: String) -> Complaint {
-        Complaint("\(name): there is no such remote\n    selvage remote list shows the remotes", ExitStatus.notFound)
+        Complaint(
+            "\(name): there is no such remote", remedy: "selvage remote list shows the remotes", ExitStatus.notFound)
     }
 
     // MARK: - Files

@@ -26,7 +26,8 @@ enum CredentialSource {
         guard access(path, R_OK) == 0 else {
             let reason = String(cString: strerror(errno))
             throw Complaint(
-                "\(option): the file cannot be read: \(reason)\n    check its name, which isn't shown because it might be a secret"
+                "\(option): the file cannot be read: \(reason)",
+                remedy: "check its name, which isn't shown because it might be a secret"
             )
         }
         return try ManifestFile.text(at: path)

@@ -49,7 +49,8 @@ struct RemoteCommand: AsyncParsableCommand {
             let settings = try ClientSettings()
             guard replace || !settings.remoteNames.contains(name) else {
                 throw Complaint(
-                    "remote \(name) exists already\n    choose another name, or add --replace", ExitStatus.conflict)
+                    "remote \(name) exists already", remedy: "choose another name, or add --replace",
+                    ExitStatus.conflict)
             }
             var choice = client.explicit
             if let token {
@@ -71,7 +72,8 @@ struct RemoteCommand: AsyncParsableCommand {
             // A token must not be able to name a local file as its key.
             guard let token = RemoteToken(text), CredentialSource.isValue(token.accessKey) else {
                 throw Complaint(
-                    "the token is incomplete, or isn't for a remote\n    copy the whole output of selvage cluster keys create NAME --token"
+                    "the token is incomplete, or isn't for a remote",
+                    remedy: "copy the whole output of selvage cluster keys create NAME --token"
                 )
             }
             var choice = ServerChoice(

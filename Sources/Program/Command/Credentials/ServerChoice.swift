@@ -94,7 +94,7 @@ struct ServerChoice: Codable {
         let targets = addresses.map { APIClient.Target.tls(host: $0.host, port: $0.port, context, name: $0.host) }
         let bearer = try accessKey.map { try CredentialSource.read($0, for: "--access-key") }
         if bearer?.contains(where: \.isNewline) == true {
-            throw Complaint("--access-key: has several lines\n    use the output of selvage cluster keys create")
+            throw Complaint("--access-key: has several lines", remedy: "use the output of selvage cluster keys create")
         }
         return APIClient(targets[0], fallbacks: Array(targets.dropFirst()), key: bearer, timeoutSeconds: timeoutSeconds)
     }

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import Answers
 import ArgumentParser
+import Fields
 import Topology
 
 extension GetCommand {
@@ -31,6 +32,14 @@ extension GetCommand {
                 ]
             }
         case "vip", "vips":
+            // The name is a router's, or else a VIP object's.
+            if let name, let vip = try? await Objects.resolve(name, of: VIP.kind, client, tenant: tenant, stale: true),
+                (try? await Objects.one(client, Router.kind, vip, [("stale", "true")])) == nil,
+                let object = try? await Objects.one(client, VIP.kind, vip, [("stale", "true")])
+            {
+                try output.show(object) { output.details(VIP.kind, object) }
+                return true
+            }
             try await show(
                 "vips",
                 [

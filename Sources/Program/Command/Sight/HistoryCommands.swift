@@ -68,10 +68,10 @@ struct UndoCommand: ReportingCommand {
             """)
     @OptionGroup var output: OutputOptions
     @OptionGroup var waiting: WaitOptions
-    @OptionGroup var forcing: ForceOption
+    @OptionGroup var forcing: OverrideOptions
     @Argument(help: "The revision to undo, from selvage history. Default: your latest change that hasn't been undone.")
     var revision: UInt64?
-    @Flag(help: "Show the changes without applying them.") var dryRun = false
+    @OptionGroup var preview: DryRunOptions
     @OptionGroup var client: ClientOptions
 
     func perform() async throws {
@@ -79,15 +79,15 @@ struct UndoCommand: ReportingCommand {
             if let revision { revision } else {
                 try await client.latestChange("undoable", or: "you have no change to undo")
             }
-        if self.revision == nil, !dryRun, isatty(STDIN_FILENO) == 1 {
+        if self.revision == nil, !preview.dryRun, isatty(STDIN_FILENO) == 1 {
             // All users of a node's socket are one caller.
-            let preview: PlanAnswer = try await client.value(
+            let planned: PlanAnswer = try await client.value(
                 "POST", "/v1/history/\(revision)/undo", query: [("dryRun", "true")])
-            for line in Plans.lines(preview.items).prefix(20) { note(line) }
+            for line in Plans.lines(planned.items).prefix(20) { note(line) }
             try confirm("Undo revision \(revision)?", false)
         }
         let plan: PlanAnswer = try await client.value(
-            "POST", "/v1/history/\(revision)/undo", query: waiting.query + forcing.query + given(["dryRun": dryRun]))
+            "POST", "/v1/history/\(revision)/undo", query: waiting.query + forcing.query + preview.query)
         try output.show(plan) { Plans.show(plan) }
         try waiting.report(plan.wait)
     }
@@ -115,7 +115,7 @@ struct ConfirmCommand: ReportingCommand {
 extension ClientOptions {
     fileprivate func latestChange(_ key: String, or absence: String) async throws -> UInt64 {
         guard let revision = try await get("/v1/history/latest")[key]?.text.flatMap(UInt64.init) else {
-            throw Complaint("\(absence)\n    selvage history lists all changes", ExitStatus.notFound)
+            throw Complaint("\(absence)", remedy: "selvage history lists all changes", ExitStatus.notFound)
         }
         return revision
     }

@@ -205,6 +205,6 @@ final class CertificateService: NodeService {
         guard !names.isEmpty else { return nil }
         return Alarm(
             .authority, "the client certificates of \(names.joined(separator: ", ")) expire at \(rfc3339(end))",
-            remedy: "selvage cluster certs --issue NAME")
+            remedy: "selvage cluster certs create NAME")
     }
 }

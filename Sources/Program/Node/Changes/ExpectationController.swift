@@ -48,7 +48,9 @@ struct ExpectationController: NodeService, Reconciler {
     }
 
     private static func alarms(of tenant: String, in working: Topology, configured: Topology) -> [Alarm] {
-        let breaches = working.breaches(of: tenant).sorted { $0.isCertain && !$1.isCertain }
+        let breaches = working.breaches(of: tenant).filter { !$0.awaitsWorkload }.sorted {
+            $0.isCertain && !$1.isCertain
+        }
         if breaches.isEmpty { return [] }
         let lost = working.ports.values.filter {
             $0.path.device.tenant == tenant && !$0.isEnabled && configured.ports[$0.path]?.isEnabled == true

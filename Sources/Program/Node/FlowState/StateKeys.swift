@@ -2,6 +2,7 @@
 import API
 import Answers
 import Founding
+import Linux
 import Store
 import Synchronization
 import TLS

@@ -50,7 +50,7 @@ final class BoundaryService: NodeService {
     }
 
     func restore() {
-        let text = shortText(of: file, atMost: 1 << 20)
+        let text = Files.text(of: file, limit: 1 << 20)
         let stored = text.flatMap { text in
             DroppedErrors.attempt("can't load the saved addresses of hosts behind NAT") {
                 try JSONDecoder().decode([String: String].self, from: Data(text.utf8))

@@ -22,7 +22,7 @@ final class OtherHosts: Sendable {
 
     init(replica: Replica, rpc: PeerClient, file: String, fileThread: SerialThread) {
         (self.replica, self.rpc, self.file, self.fileThread) = (replica, rpc, file, fileThread)
-        let text = shortText(of: file, atMost: 4 << 20)
+        let text = Files.text(of: file, limit: 4 << 20)
         known = Mutex(
             text.flatMap { text in
                 DroppedErrors.attempt("can't load the saved addresses of other hosts") {

@@ -146,6 +146,7 @@ private struct GuestReconciler: Reconciler {
             service.replica.alarms.set(.hostBridge, bridgeAlarms + relayAlarms + identityAlarms + refused.map(\.alarm))
         }
         let nodes = service.replica.withState { Set($0.nodes.values.map(\.name)) }
+        planner.canDeclare = service.replica.state.format >= WorkloadSettings.format
         try await store(
             planner.steps(
                 tracker, ports: ports, in: topology, nodes: nodes, now: now, timeOfDay: service.replica.timeOfDay.now))
@@ -217,6 +218,9 @@ private struct GuestReconciler: Reconciler {
         case .connect(let plugged, _):
             let guest = plugged.member.name + (plugged.nic.name.map { " of \($0)" } ?? "")
             return Alarm(.hostBridge, about: plugged.member.name, "\(guest) gets no port: \(error)", remedy: remedy)
+        case .declare(let path):
+            return Alarm(
+                .hostBridge, about: "\(path)", "the settings of \(path) can't be exported: \(error)", remedy: remedy)
         case .release(let path), .review(let path):
             return Alarm(
                 .hostBridge, about: "\(path)", "\(path) can't be released although its guest is gone: \(error)",

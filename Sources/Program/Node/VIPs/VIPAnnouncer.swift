@@ -22,7 +22,7 @@ struct VIPAnnouncer {
 
     init(host: String, configuration: NodeConfiguration) {
         (self.host, self.configuration) = (host, configuration)
-        let text = shortText(of: configuration.heldVIPsFile, atMost: 1 << 20) ?? ""
+        let text = Files.text(of: configuration.heldVIPsFile, limit: 1 << 20) ?? ""
         held = Set(text.split(separator: "\n").compactMap { IPAddress(String($0)) })
     }
 

@@ -138,6 +138,9 @@ uint64_t cl_monotonic_ns(void);
 // A number for the thread's network namespace that no other gets until a reboot. 0 before Linux 5.14; UINT64_MAX on failure.
 uint64_t cl_network_namespace(void);
 int cl_interface_index(const char *name);
+
+// Flushes the standard output stream. Returns nonzero if this or any earlier write has failed.
+int cl_flush_stdout(void);
 int cl_interface_mtu(const char *name);
 int cl_interface_up(const char *name);
 // Has a netlink socket take only news that begins with a message of this type. Answers to its requests would be dropped, too.
@@ -197,6 +200,9 @@ int cl_memory_file(void);
 int cl_pipe(int ends[2]);
 int cl_mount_proc(void);
 int cl_open_path(const char *path);
+// Copies a descriptor of another process (pidfd_getfd(2), Linux 5.6). Returns the copy, or -errno.
+int cl_copy_descriptor(int pidfd, int descriptor);
+
 // A descriptor of a process, whoever's child it is: it can be read when the process ended (pidfd_open).
 int cl_process(int pid);
 // Waits for any child; returns its id, 0 when none ended (with no_hang) or -errno. `status` is the exit status, 128 + n

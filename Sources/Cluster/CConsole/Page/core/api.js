@@ -58,7 +58,7 @@ export function postJSON(path, body, query = {}) {
 
 /**
  * Changes fields of an object, unless it was changed since it was read.
- * @param {Collection} collection
+ * @param {Collection | "hosts"} collection
  * @param {Stored} object
  * @param {Partial<Stored>} fields
  */

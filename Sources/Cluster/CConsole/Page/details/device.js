@@ -1,7 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 // The ports of a bridge, and the routes and addresses of a router.
+import { h } from "../core/dom.js";
 import { live } from "../core/live.js";
 import { lastPart, number } from "../core/words.js";
+import { editNetworkButton, publishedButtons } from "../forms/change.js";
 import { command, facts, hint, loaded, section, small, state, table } from "../parts/basics.js";
 import { afterTyping, field } from "../parts/controls.js";
 import { objectLink } from "../parts/links.js";
@@ -37,11 +39,21 @@ function ports(device) {
 }
 
 /** @param {Stored} bridge */
-export function bridgeSummary({ name, subnets, mtu, enabled }) {
+export function bridgeSummary(bridge) {
+    const { name, subnets, mtu, enabled, description, workloads = [] } = bridge;
+    const declared = workloads.map((one) => [one.name, one.security?.join(", "), one.address?.join(", ")]);
     return [
-        facts({ State: !enabled && state("disabled"), Subnets: subnets?.join(", "), MTU: mtu }),
+        facts({
+            Description: description,
+            State: !enabled && state("disabled"),
+            Subnets: subnets?.join(", "),
+            MTU: mtu,
+        }),
+        h("div.buttons", {}, editNetworkButton(bridge)),
         publishedPorts(name),
         ports(name),
+        declared.length > 0 &&
+        section("Declared workloads", table(["Name", "Groups", "Address"], declared.slice(0, MOST_ROWS))),
         command("get", "ports", "--device", name),
     ];
 }
@@ -58,12 +70,13 @@ function routeTable({ items, count }) {
 }
 
 /** @param {Stored} router */
-export function routerSummary({ name, floating }) {
+export function routerSummary(router) {
+    const { name, floating } = router;
     const pools = live("vips", { device: name }, 3).value;
     return [
         loaded(live("routes", { device: name }, 5), routeTable),
         command("get", "routes", name),
-        publishedPorts(name),
+        publishedPorts(name, (published) => publishedButtons(router, published)),
         pools && pools.count > 0 && section("VIPs", virtuals(pools)),
         floating &&
         section(

@@ -3,6 +3,7 @@
 import { h } from "../core/dom.js";
 import { live } from "../core/live.js";
 import { address, route, varied } from "../core/route.js";
+import { deleteObjectButton } from "../forms/change.js";
 import { command, hint, loaded, section, small } from "../parts/basics.js";
 import { changeList } from "../parts/changes.js";
 import { tabs } from "../parts/controls.js";
@@ -46,6 +47,9 @@ function settings(object, kind) {
     return [h("pre", {}, JSON.stringify(object, undefined, 2)), command("describe", kind, object.name)];
 }
 
+/** The kinds that the forms create. */
+const DELETABLE = ["bridge", "router", "security-group"];
+
 /** @type {Record<string, Record<string, Tab>>} */
 const TABS = {
     "port": { Status: portSummary, Rules: rulesOf, Reach: reach, Traffic: traffic },
@@ -69,7 +73,14 @@ export function details(kind, name) {
         tabs(all.map(([tab]) => [tab, varied({ tab }), tab === current])),
         loaded(
             live(`${kind}s/${name}`, { stale: true }),
-            (object) => [object.origin && hint(`Created for ${object.origin}`), show(object, kind)],
+            (
+                object,
+            ) => [
+                object.origin && hint(`Created for ${object.origin}`),
+                show(object, kind),
+                current === all[0][0] && DELETABLE.includes(kind) &&
+                h("div.buttons", {}, deleteObjectButton(object, kind)),
+            ],
         ),
     ];
 }

@@ -5,11 +5,13 @@ import { h } from "../core/dom.js";
 import { live } from "../core/live.js";
 import { varied } from "../core/route.js";
 import { deviceOf, number, scaled, tenantOf } from "../core/words.js";
+import { groupsButton } from "../forms/change.js";
+import { suggestButton } from "../forms/suggest.js";
 import { callout, command, commas, facts, loaded, section, silence, small, state, table } from "../parts/basics.js";
 import { captureButton } from "../parts/capture.js";
 import { action } from "../parts/controls.js";
 import { objectLink, ruleLink } from "../parts/links.js";
-import { groupsOf } from "./rules.js";
+import { groupsOf, isWorkload } from "./rules.js";
 
 /** @type {Partial<Record<string, string>>} */
 const MEANINGS = { unbound: "unbound: no workload is connected", disabled: "disabled: all its packets are dropped" };
@@ -27,6 +29,7 @@ function buttons(port) {
         port.host && h("a.button", { href: varied({ ...closed, from: port.name, source: "" }) }, "Trace from"),
         h("a.button", { href: varied({ ...closed, to: port.name }) }, "Trace to"),
         captureButton(() => port.name),
+        isWorkload(port) && !port.origin && [groupsButton(port), port.host && suggestButton([port.name])],
         !port.origin && action(port.enabled ? "Disable" : "Enable", toggle),
     );
 }
@@ -61,6 +64,7 @@ export function portSummary(port) {
             "Linked to": port.peer && deviceOf(port.peer),
             "Groups": groups && commas(groups),
             "Owner": port.owner,
+            "Labels": Object.entries(port.labels ?? {}).map((pair) => pair.join("=")).join(", "),
         }),
         buttons(port),
         loaded(

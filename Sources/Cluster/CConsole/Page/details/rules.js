@@ -4,6 +4,7 @@ import { h } from "../core/dom.js";
 import { live } from "../core/live.js";
 import { parseSecurityRule } from "../core/released.js";
 import { deviceOf, number, tenantOf, time } from "../core/words.js";
+import { ruleButtons } from "../forms/change.js";
 import { ruleButton } from "../forms/rule.js";
 import { hint, loaded, section, silence, small, state, table } from "../parts/basics.js";
 import { objectLink } from "../parts/links.js";
@@ -21,18 +22,22 @@ function withHits(list, show) {
 }
 
 /**
- * @param {Rule[]} rules
+ * @param {Stored} holder
+ * @param {"in" | "out" | "rules" | "nat"} list
  * @param {RuleCount[]} hits
  */
-function rows(rules, hits, tenant = "") {
-    return rules.map(({ id, match = {}, action }) => {
+function rows(holder, list, hits) {
+    const tenant = tenantOf(holder.name);
+    return (holder[list] ?? []).map((rule) => {
+        const { id, match = {}, action, description } = rule;
         const target = action?.split("jump ")[1];
         const words = Object.entries(match).map(([name, values]) => `${name} ${values}`).reverse().join(" · ");
         return [
             [
                 words || "everything",
                 action && [" → ", target ? objectLink("chain", `${tenant}/${target}`, action) : action],
-                small(`rule ${id}`),
+                small(`rule ${id}`, description && `: ${description}`),
+                list !== "nat" && ruleButtons(holder, list, rule),
             ],
             packets(hits.filter((hit) => hit.rule === id)),
         ];
@@ -51,7 +56,7 @@ function packets(hits) {
 function groupRules(group, hits) {
     return /** @type {const} */ (["in", "out"]).map((side) => {
         if (side === "out" && !group.out) return hint("All outbound traffic is allowed. Replies are always allowed.");
-        const own = rows(group[side] ?? [], hits.filter((hit) => parseSecurityRule(hit).allows === side));
+        const own = rows(group, side, hits.filter((hit) => parseSecurityRule(hit).allows === side));
         const rest = [
             [state("dropped", "traffic that no group allows is dropped"), small("rule rest")],
             packets(hits.filter((hit) => parseSecurityRule(hit).denies === side)),
@@ -64,8 +69,8 @@ function groupRules(group, hits) {
  * @param {Stored} holder a chain, or a router with NAT
  * @param {RuleCount[]} hits
  */
-function orderedRules({ name, rules, nat }, hits) {
-    return table(["Rules, in order", "Hits"], rows(rules ?? nat ?? [], hits, tenantOf(name)), "No rules.");
+function orderedRules(holder, hits) {
+    return table(["Rules, in order", "Hits"], rows(holder, holder.rules ? "rules" : "nat", hits), "No rules.");
 }
 
 /**
@@ -87,13 +92,18 @@ function ruleList(kind, name) {
     ];
 }
 
+/** @param {Stored} port */
+export function isWorkload(port) {
+    return port.kind !== "router" && port.owner !== "attach" &&
+        !["peer", "segment", "vxlan", "card"].some((key) => key in port);
+}
+
 /**
  * A port's own security groups, or else the default of its bridge.
  * @param {Stored} port
  */
 export function groupsOf(port) {
-    const isWorkload = !["peer", "segment", "vxlan", "card"].some((key) => key in port) && port.owner !== "attach";
-    if (port.security?.length || !isWorkload) return port.security;
+    if (port.security?.length || !isWorkload(port)) return port.security;
     const bridges = live("bridges", { tenant: tenantOf(port.name), stale: true, limit: 5000 }).value?.items;
     return bridges?.find(({ name }) => name === deviceOf(port.name))?.security;
 }

@@ -7,7 +7,7 @@ import { chosenTenant, isOperator, session } from "../core/session.js";
 import { tenantOf } from "../core/words.js";
 import { callout, command, explanation, hint, loaded, section, small } from "../parts/basics.js";
 import { action, button } from "../parts/controls.js";
-import { breaksExpectations, commit, effects, needsDisconnect } from "../parts/plan.js";
+import { commit, commitLabel, effects } from "../parts/plan.js";
 import { Draft } from "./draft.js";
 import { editor, showLine } from "./editor.js";
 import { differences } from "./merge.js";
@@ -100,8 +100,7 @@ function review(draft, finish) {
     }
     if (!plan) return h("p.hint.loading", {}, "Checking…");
     if (!plan.items.length) return hint("This changes nothing.");
-    const label = (needsDisconnect(plan) ? "Disconnect and apply" : "Apply") +
-        (breaksExpectations(plan) ? " anyway" : "");
+    const label = commitLabel(plan);
     async function apply() {
         draft.isApplying = true;
         const { revision, items } = await commit(plan, (query) => draft.send(query)).finally(() =>

@@ -6,6 +6,7 @@ import { live } from "../core/live.js";
 import { isOverridable } from "../core/released.js";
 import { address, go, route } from "../core/route.js";
 import { mayWrite, ownTenant } from "../core/session.js";
+import { tenantOf } from "../core/words.js";
 import { journeyOf } from "../map/journey.js";
 import { callout, facts, hint, loaded } from "../parts/basics.js";
 import { button } from "../parts/controls.js";
@@ -64,6 +65,24 @@ function chainRule(inputs, { list, objects: [name], rule: before, protocol, port
 }
 
 /**
+ * Warns while the rule has an address that its workload may lose.
+ * @param {Inputs} inputs
+ * @param {Denial} denial
+ */
+function addressWarning(inputs, denial) {
+    const end = denial.list === "out" ? "destination" : "source";
+    const ip = denial[end];
+    const query = { text: ip, tenant: tenantOf(denial.objects[0]) };
+    const owner = live("search", query).value?.items.find((row) => row.kind === "port" && row.addresses.includes(ip));
+    const port = owner && live(`ports/${owner.name}`, { stale: true }).value;
+    const isLeased = port && !port.addresses?.some((own) => own.startsWith(`${ip}/`));
+    return (isLeased || port?.container) && inputs.get(end) === ip && callout(
+        "warn",
+        `${ip} is the current address of ${owner?.name}, and can change. Name its security group instead, or fix its address.`,
+    );
+}
+
+/**
  * Returns the function that draws the form.
  * @param {Denial} denial
  * @param {Probe} probe
@@ -84,7 +103,12 @@ function allowForm(denial, probe) {
     return () => {
         const { fields, edits } = (list === "rules" ? chainRule : groupRule)(inputs, denial);
         return review(inputs, {
-            fields: [packet, fields, inputs.text("id", "Rule name", { placeholder: "optional" })],
+            fields: [
+                packet,
+                fields,
+                addressWarning(inputs, denial),
+                inputs.text("id", "Rule name", { placeholder: "optional" }),
+            ],
             edits,
             ifNothingOpens: "This rule alone opens no connection: another filter may drop the request or its reply. " +
                 "After you apply the rule, the trace shows how far the request gets.",

@@ -3,9 +3,10 @@
 import { Failure, postJSON, request } from "../core/api.js";
 import { h } from "../core/dom.js";
 import { live } from "../core/live.js";
+import { redraw } from "../core/redraw.js";
 import { isOperator } from "../core/session.js";
 import { time } from "../core/words.js";
-import { command, hint } from "../parts/basics.js";
+import { command, hint, loaded, table } from "../parts/basics.js";
 import { action, button } from "../parts/controls.js";
 import { openDialog } from "./dialog.js";
 import { Inputs } from "./inputs.js";
@@ -73,11 +74,40 @@ async function createKey(inputs) {
     return [hint("Copy the key now: it is shown only once."), h("div.secret", {}, h("code", {}, key))];
 }
 
+/**
+ * Deleting a credential can't be undone, so it takes a second click.
+ * @param {"keys" | "tokens"} collection
+ * @param {{asked?: string}} choice
+ */
+function credentialTable(collection, choice) {
+    /** @param {ListedCredential} credential */
+    function row({ name, id, role, expires }) {
+        const key = name ?? id ?? "";
+        async function revoke() {
+            await request("DELETE", `cluster/${collection}/${key}`);
+            return `${key} is revoked.`;
+        }
+        function ask() {
+            choice.asked = key;
+            redraw();
+        }
+        const control = choice.asked === key ? action(`Revoke ${key} for good`, revoke) : button("Revoke", ask);
+        return [key, role, expires ? time(expires) : "never", control];
+    }
+    const titles = [collection === "keys" ? "API key" : "Join token", "Role", "Expires", "Action"];
+    const none = `No ${collection === "keys" ? "API keys" : "join tokens"}.`;
+    return loaded(live(`cluster/${collection}`, {}, 1), (all) => table(titles, all.map(row), none));
+}
+
 export function credentialButtons() {
     return isOperator() && h(
         "div.buttons",
         {},
         secretButton("New join token", tokenFields, createToken),
         secretButton("New API key", keyFields, createKey),
+        button("Credentials", () => {
+            const choice = {};
+            openDialog("Credentials", () => [credentialTable("keys", choice), credentialTable("tokens", choice)]);
+        }),
     );
 }

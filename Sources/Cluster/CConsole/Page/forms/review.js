@@ -6,7 +6,7 @@ import { livePlan } from "../core/live.js";
 import { counted } from "../core/words.js";
 import { callout, command, hint, loaded } from "../parts/basics.js";
 import { action } from "../parts/controls.js";
-import { breaksExpectations, commit, effects } from "../parts/plan.js";
+import { commit, commitLabel, effects } from "../parts/plan.js";
 import { closeDialog } from "./dialog.js";
 
 /**
@@ -18,9 +18,10 @@ import { closeDialog } from "./dialog.js";
  */
 
 /** @param {Edit} edit */
-function commandOf({ action, kind, name, list, before, fields, items }) {
+function commandOf({ action, kind, name, list, before, fields, items, cascade }) {
     const pairs = Object.entries(fields ?? items?.[0] ?? {}).filter(([, value]) => value !== undefined);
-    return command(action, kind, name, list, pairs.map((pair) => pair.join("=")), before && ["--before", before]);
+    const options = [...before ? ["--before", before] : [], ...cascade ? ["--cascade"] : []];
+    return command(action, kind, name, list, pairs.map((pair) => pair.join("=")), options);
 }
 
 /**
@@ -52,7 +53,7 @@ function outcome(inputs, plan, { edits, ifNothingOpens, onApplied }) {
             "div.spread.apply",
             {},
             hint(summary),
-            action(breaksExpectations(plan) ? "Apply anyway" : "Apply", apply, true),
+            action(commitLabel(plan), apply, true),
         ),
     ];
 }

@@ -49,6 +49,7 @@ function ruleForm(inputs, groups) {
             names.filter((other) => tenantOf(other) === tenantOf(name)).map(lastPart),
         ),
         inputs.text("id", "Rule name", { placeholder: "optional" }),
+        inputs.text("description", "Description", { placeholder: "optional" }),
     ];
     if (!groups || !typed || (hasPorts && !port)) return review(inputs, { fields, edits: [] });
     const rule = {
@@ -56,6 +57,7 @@ function ruleForm(inputs, groups) {
         protocol: protocol || undefined,
         port: hasPorts ? splitList(port) : undefined,
         ...remote(inputs.get("remote")),
+        description: inputs.get("description") || undefined,
     };
     /** @type {Edit[]} */
     const edits = [{ action: "add", kind: "security-group", name, list, items: [rule] }];

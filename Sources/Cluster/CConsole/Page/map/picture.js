@@ -63,18 +63,20 @@ function machine({ name, state, addresses, groups, host }, focus) {
  * @param {Device} bridge
  * @param {Focus} focus
  */
-function machines({ name, states, machines, groups }, focus) {
+function machines({ name, states, machines, groups, ungrouped }, focus) {
     if (machines.length) return machines.map((port) => machine(port, focus));
     if (!states.length) return h("li.none", {}, small("no workloads yet"));
     const [worst] = states;
     const count = states.reduce((sum, one) => sum + one.count, 0);
+    const membership = groups.length > 0 &&
+        (ungrouped ? ` · ${number(ungrouped)} without a group` : ` · group ${groups.join(", ")}`);
     const crowd = h(
         "a.tile.port.crowd",
         { href: objectAddress("bridge", name) },
         h("strong", {}, state(worst.state, counted(count, "port"))),
         small(
-            `${worst.count === count ? "all" : number(worst.count)} ${worst.state}`,
-            groups.length > 0 && ` · group ${groups.join(", ")}`,
+            h("span", {}, `${worst.count === count ? "all" : number(worst.count)} ${worst.state}`, membership),
+            activityMark("port", focus.activity.get(name)),
         ),
     );
     const pinned = [...focus.journey?.ports ?? [], focus.kind === "port" ? focus.name : ""].filter((port) =>

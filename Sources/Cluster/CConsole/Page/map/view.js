@@ -46,8 +46,9 @@ function reveal({ kind, name, journey }) {
 
 /** @param {Answers["map"]} answer */
 function tenants({ devices, count }) {
-    if (!count) return welcome();
     const { kind, name } = route().query;
+    // The welcome page has no panel, which a security group needs even without networks.
+    if (!count && !name) return welcome();
     const trace = currentTrace()?.value;
     const focus = {
         kind,

@@ -9,13 +9,12 @@ import { mayWrite } from "../core/session.js";
 import { counted, time } from "../core/words.js";
 import { callout, command, hint, loaded, small } from "./basics.js";
 import { action, button } from "./controls.js";
-import { breaksExpectations, changedObjects, commit, effects } from "./plan.js";
+import { changedObjects, commit, commitLabel, effects } from "./plan.js";
 
 /** @param {number} revision */
 function undoPlan(revision) {
     const path = /** @type {const} */ (`history/${revision}/undo`);
     const reading = live(path, { dryRun: true });
-    const force = reading.value && breaksExpectations(reading.value);
     const close = () => go(varied({ undo: "" }));
     async function undo() {
         await commit(reading.value, async (query) => (await request("POST", path, query)).json());
@@ -30,7 +29,7 @@ function undoPlan(revision) {
         h(
             "div.buttons",
             {},
-            reading.value && action(force ? "Undo anyway" : "Undo revision", undo, true),
+            reading.value && action(commitLabel(reading.value, "Undo revision"), undo, true),
             button("Cancel", close),
         ),
         command("undo", String(revision)),

@@ -37,13 +37,22 @@ export function changedObjects(items, count = items.length) {
 }
 
 /** @param {Plan} plan */
-export function breaksExpectations(plan) {
+function breaksExpectations(plan) {
     return plan.breaches?.some((breach) => breach.isCertain) ?? false;
 }
 
 /** @param {Plan} plan */
-export function needsDisconnect({ isProtected, disconnects = [] }) {
+function needsDisconnect({ isProtected, disconnects = [] }) {
     return Boolean(isProtected) && disconnects.length > 0;
+}
+
+/**
+ * The label of the button that calls `commit`. It names what the click overrides.
+ * @param {Plan} plan
+ */
+export function commitLabel(plan, verb = "Apply") {
+    const label = needsDisconnect(plan) ? `Disconnect and ${verb.toLowerCase()}` : verb;
+    return breaksExpectations(plan) ? `${label} anyway` : label;
 }
 
 /**

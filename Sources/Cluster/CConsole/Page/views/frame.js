@@ -11,6 +11,7 @@ import { dialog } from "../forms/dialog.js";
 import { map } from "../map/view.js";
 import { callout } from "../parts/basics.js";
 import { button, notice, tabs, withValue } from "../parts/controls.js";
+import { serviceMap } from "../servicemap/view.js";
 import { groups } from "./groups.js";
 import { history } from "./history.js";
 import { overview } from "./overview.js";
@@ -23,6 +24,7 @@ import { workloads } from "./workloads.js";
 const VIEWS = [
     { name: "overview", title: "Overview", show: overview },
     { name: "map", title: "Map", show: map },
+    { name: "servicemap", title: "Service map", show: serviceMap },
     { name: "workloads", title: "Workloads", show: workloads },
     { name: "services", title: "Services", show: services },
     { name: "groups", title: "Groups", show: groups },

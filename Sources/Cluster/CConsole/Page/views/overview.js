@@ -3,9 +3,10 @@
 import { h } from "../core/dom.js";
 import { live } from "../core/live.js";
 import { address } from "../core/route.js";
-import { chosenTenant, ownTenant, session } from "../core/session.js";
+import { chosenTenant, isOperator, ownTenant, session } from "../core/session.js";
 import { counted, number, tenantOf } from "../core/words.js";
 import { credentialButtons } from "../forms/credentials.js";
+import { drainButton } from "../forms/drain.js";
 import { callout, command, hint, loaded, section, small, state, table } from "../parts/basics.js";
 import { objectLink } from "../parts/links.js";
 import { plots } from "../parts/plots.js";
@@ -79,6 +80,7 @@ function hosts({ nodes, leader, failureTolerance }, answers) {
             node.isLeader ? "leader" : node.role,
             ...details,
             node.version,
+            ...isOperator() ? [host && drainButton(node.name, host.isDrained)] : [],
         ];
     });
     const reserve = failureTolerance
@@ -86,7 +88,16 @@ function hosts({ nodes, leader, failureTolerance }, answers) {
         : "Changes stop if a voter fails.";
     return [
         hint(leader ? `The cluster has a quorum. ${reserve}` : state("down", "No quorum: changes are refused.")),
-        table(["Host", "Node", "Role", "Tunnels", "Ports", "Datapath", "Version"], rows),
+        table([
+            "Host",
+            "Node",
+            "Role",
+            "Tunnels",
+            "Ports",
+            "Datapath",
+            "Version",
+            ...isOperator() ? ["Maintenance"] : [],
+        ], rows),
     ];
 }
 

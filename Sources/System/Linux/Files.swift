@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 import Glibc
-import Linux
 import Synchronization
 
 /// Access to small files. ``replace(_:_:mode:temporary:)`` is atomic.
@@ -16,6 +15,31 @@ package enum Files {
         }
         defer { close(file) }
         return try readAll(from: file, name: path, limit: limit)
+    }
+
+    /// The start of a file as text, without trailing newlines; `nil` if it can't be read. Suits `/proc` and `/sys`.
+    ///
+    /// - Parameter limit: reading stops after this many bytes, or up to 4 KiB later.
+    package static func text(of path: String, limit: Int = 4096) -> String? {
+        let file = open(path, O_RDONLY | O_CLOEXEC)
+        if file < 0 { return nil }
+        defer { close(file) }
+        var bytes: [UInt8] = []
+        var buffer = [UInt8](repeating: 0, count: 4096)
+        while bytes.count < limit, case let count = Glibc.read(file, &buffer, buffer.count), count > 0 {
+            bytes += buffer[..<count]
+        }
+        var text = String(decoding: bytes, as: UTF8.self)
+        while text.last?.isNewline == true { text.removeLast() }
+        return text
+    }
+
+    /// Overwrites a file in place, without a sync. For files that needn't survive a power cut.
+    package static func write(_ text: String, to path: String, mode: mode_t = 0o600) throws(SystemError) {
+        let file = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, mode)
+        if file < 0 { throw SystemError(errno, "write \(path)") }
+        defer { close(file) }
+        try writeAll(text.utf8, to: file, name: path)
     }
 
     /// The size of a file in bytes; 0 if it doesn't exist.
@@ -67,7 +91,7 @@ package enum Files {
     package static func remove(_ path: String) { unlink(path) }
 
     /// Renames a damaged database and its write-ahead log to `PATH.damaged`, in place of an earlier one.
-    static func setAside(database path: String) {
+    package static func setAside(database path: String) {
         for suffix in ["", "-wal"] {
             unlink(path + ".damaged" + suffix)
             Glibc.rename(path + suffix, path + ".damaged" + suffix)
@@ -83,10 +107,12 @@ package enum Files {
         var code: Int32? { result.withLock { $0 } }
     }
 
+    package static let syncSeconds = 3
+
     /// The thread that syncs, if syncs are limited, and the last call that was given up.
     private static let syncs = Mutex<(thread: SerialThread?, overdue: Sync?)>((nil, nil))
 
-    /// Makes this process give up a sync after ``StoreLimits/syncSeconds``, so that a disk that hangs holds no caller.
+    /// Makes this process give up a sync after ``syncSeconds``, so that a disk that hangs holds no caller.
     package static func limitSyncs() throws(SystemError) {
         let thread = try SerialThread("sel-sync")
         syncs.withLock { $0.thread = thread }
@@ -107,7 +133,7 @@ package enum Files {
             close(copy)
             call.result.withLock { $0 = code }
         }
-        for _ in 0..<StoreLimits.syncSeconds * 1000 where call.code == nil { usleep(1000) }
+        for _ in 0..<syncSeconds * 1000 where call.code == nil { usleep(1000) }
         guard let code = call.code else {
             syncs.withLock { $0.overdue = call }
             throw SystemError(ETIMEDOUT, action)

@@ -1,0 +1,147 @@
+// SPDX-License-Identifier: Apache-2.0
+import Fields
+import Manifest
+import Topology
+import Wire
+
+/// Turns the observed traffic of some workloads into the narrowest security groups that allow it. Pure.
+struct GroupSuggestion {
+    /// Workloads that get one group.
+    struct Subject {
+        var group: String
+        var ports: [Port]
+        var uses: [TrafficProfile.Use: TrafficProfile.Evidence] = [:]
+    }
+
+    private struct Service: Hashable {
+        var ipProtocol: UInt8
+        var port: UInt16?
+        /// `nil`: the peers are listed by address.
+        var group: String?
+    }
+
+    /// A service with more peers than this is opened to everybody.
+    private static let maxPeers = 32
+    private static let maxListedFailures = 10
+
+    let tenant: String
+    let subjects: [Subject]
+    let topology: Topology
+    /// The tenant's workloads by their configured and leased addresses.
+    let workloads: [IPAddress: Port]
+
+    /// What the rules may lack, or guess.
+    var caveats: [String] {
+        subjects.flatMap { subject -> [String] in
+            let failed = subject.uses.filter { $0.value == .failed }.keys.map { use in
+                let service = IPProtocol.name(of: use.ipProtocol) + (use.port.map { " \($0)" } ?? "")
+                return "\(service) \(use.isInbound ? "from" : "to") \(use.peer)"
+            }.sorted()
+            var found: [String] = []
+            if subject.uses.values.allSatisfy({ $0 == .failed }) {
+                found.append("\(subject.group) had no connections, so it allows nothing.")
+            }
+            if !failed.isEmpty {
+                let more =
+                    failed.count > Self.maxListedFailures ? ", and \(failed.count - Self.maxListedFailures) more" : ""
+                found.append(
+                    "\(subject.group) leaves out unanswered attempts: \(failed.prefix(Self.maxListedFailures).joined(separator: ", "))\(more)."
+                )
+            }
+            for port in subject.ports
+            where !port.takesDeclarations && !port.security.subtracting([subject.group]).isEmpty {
+                found.append(
+                    "A merge keeps the other groups of \(port.path). Afterward: selvage set port \(port.path) security=\(subject.group)"
+                )
+            }
+            return found
+        }
+    }
+
+    /// A fragment for `apply --merge`, with the groups and their members.
+    var manifest: String {
+        var lines = ["tenants:", "  \(quoted(tenant)):", "    securityGroups:"]
+        for subject in subjects {
+            lines.append("      \(quoted(subject.group)):")
+            for (key, isInbound) in [("in", true), ("out", false)] {
+                let rules = rules(of: subject, isInbound: isInbound)
+                lines += ["        \(key):" + (rules.isEmpty ? " []" : "")] + rules.map { "          - " + $0.yaml }
+            }
+        }
+        lines.append("    bridges:")
+        let members = subjects.flatMap { subject in subject.ports.map { (port: $0, group: subject.group) } }
+        for (bridge, own) in Dictionary(grouping: members, by: \.port.path.device).sorted(by: { $0.key < $1.key }) {
+            var sections: [String: [String: Value]] = [:]
+            for (port, group) in own {
+                guard port.takesDeclarations else {
+                    sections["ports", default: [:]][port.path.name] = ["security": .string(group)]
+                    continue
+                }
+                // A merge replaces a whole declaration.
+                let name = topology.declarationName(for: port)
+                var declaration = topology.bridges[bridge]?.declaration(named: name) ?? WorkloadSettings(name: name)
+                declaration.security = [group]
+                sections["workloads", default: [:]][name] = declaration.value(.manifest)
+            }
+            lines.append("      \(quoted(bridge.name)):")
+            for (section, entries) in sections.sorted(by: { $0.key < $1.key }) {
+                lines.append("        \(section):")
+                lines += entries.sorted { $0.key < $1.key }.map { "          \(quoted($0.key)): \($0.value.yaml)" }
+            }
+        }
+        return lines.joined(separator: "\n") + "\n"
+    }
+
+    private func rules(of subject: Subject, isInbound: Bool) -> [Value] {
+        let uses = subject.uses.filter { $0.key.isInbound == isInbound && $0.value != .failed }
+        let services = Dictionary(grouping: uses) { use, _ in
+            Service(ipProtocol: use.ipProtocol, port: use.port, group: group(of: use.peer, isInbound: isInbound))
+        }
+        let rules = services.sorted {
+            ($0.key.ipProtocol, $0.key.port ?? 0, $0.key.group ?? "") < (
+                $1.key.ipProtocol, $1.key.port ?? 0, $1.key.group ?? ""
+            )
+        }.map { service, uses -> Value in
+            var rule: Value = ["protocol": .string(IPProtocol.name(of: service.ipProtocol))]
+            let isICMP = [IPProtocol.icmp, IPProtocol.icmpv6].contains(service.ipProtocol)
+            rule[isICMP ? "icmp" : "port"] = service.port.map { .integer(Int($0)) }
+            var remarks = [Self.remark(for: uses.map(\.value).min())].compactMap(\.self)
+            if let group = service.group {
+                rule["group"] = .string(group)
+            } else if uses.count <= Self.maxPeers {
+                let peers = uses.map(\.key.peer).sorted().map(Value.text)
+                rule["network"] = peers.count == 1 ? peers[0] : .array(peers)
+            } else {
+                remarks.append("\(uses.count) addresses were seen")
+            }
+            if !remarks.isEmpty { rule["description"] = .string(remarks.joined(separator: "; ")) }
+            return rule
+        }
+        guard rules.isEmpty, !isInbound else { return rules }
+        return [
+            [
+                "protocol": "icmp", "icmp": .integer(3), "group": .string(subject.group),
+                "description": "placeholder: a group without out rules allows all egress",
+            ]
+        ]
+    }
+
+    private static func remark(for evidence: TrafficProfile.Evidence?) -> String? {
+        switch evidence {
+        case .openBefore: "was open already, so the direction is a guess"
+        case .oneWay: "got no replies"
+        default: nil
+        }
+    }
+
+    /// `nil` if only the address identifies the peer.
+    private func group(of peer: IPAddress, isInbound: Bool) -> String? {
+        // Rules for sent packets know only the configured addresses of a group's members.
+        guard let port = workloads[peer], isInbound || port.addresses.contains(where: { $0.address == peer }) else {
+            return nil
+        }
+        if let subject = subjects.first(where: { $0.ports.contains { $0.path == port.path } }) { return subject.group }
+        // A container's address may change.
+        return port.takesDeclarations && port.guest == nil ? port.security.min() : nil
+    }
+}

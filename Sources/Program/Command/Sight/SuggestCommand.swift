@@ -1,0 +1,29 @@
+// SPDX-License-Identifier: Apache-2.0
+import Answers
+import ArgumentParser
+
+/// `selvage suggest`.
+struct SuggestCommand: ReportingCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "suggest", abstract: "Watch workloads, and print the narrowest security groups for their traffic.",
+        discussion: """
+            Each argument gets one group. The output is a manifest to review, and nothing is changed. Unanswered \
+            connection attempts never become rules.
+
+                selvage suggest 'web-*' app db --seconds 600 > groups.yaml
+                selvage apply --merge groups.yaml
+            """)
+    @OptionGroup var output: OutputOptions
+    @Argument(help: "Ports, name prefixes such as web-*, or group:NAME; 16 workloads at most.", completion: .ports)
+    var workloads: [String]
+    @Option(help: "How long to watch each workload. Four are watched at a time.") var seconds = 60
+    @Option(help: "Look up names only in this tenant.", completion: .tenants) var tenant: String?
+    @OptionGroup var client: ClientOptions
+
+    func perform() async throws {
+        note("watching for \(seconds) s")
+        let query = given(["workloads": workloads.joined(separator: " "), "seconds": seconds, "tenant": tenant])
+        let response: GroupsResponse = try await client.value("GET", "/v1/suggest", query: query)
+        try output.show(response) { printVerbatim(response.manifest, terminator: "") }
+    }
+}
