@@ -16,6 +16,7 @@ import harness
 from connections import connections
 from gateways import throughput, uplinks
 from conntrackd import Conntrackd
+from editing import editing
 from encrypted import encrypted
 from etcd import Etcd
 from harness import (CLEANUP, RESULTS, attempt, busy, clean_up, daemon, inside, machine, middle, namespace, note, paused,
@@ -527,7 +528,7 @@ def kernel_kubernetes(options, work):
 # In the order in which they run. Those of the kernel lane run in a guest each, for so many seconds at most.
 PARTS = {"simulate": simulate, "state": state, "userspace": userspace, "hosts": hosts, "connections": connections, "encrypted": encrypted,
          "outside": outside, "agreement": agreement, "convergence": convergence, "migration": migration, "capacity": capacity,
-         "reach": reach, "kubernetes": kubernetes}
+         "reach": reach, "editing": editing, "kubernetes": kubernetes}
 KERNEL_PARTS = {"kernel": (kernel, 600), "kernel-hosts": (kernel_hosts, 600), "kernel-connections": (kernel_connections, 600),
                 "kernel-balancing": (kernel_balancing, 2400), "kernel-uplinks": (uplinks, 1200), "kernel-throughput": (throughput, 2400),
                 "kernel-kubernetes": (kernel_kubernetes, 2400)}

@@ -11,6 +11,9 @@ private let scene = (try? draw(Drawings.routers)) ?? Topology()
 /// A text as a fragment for `--merge`, and as the words of a command.
 func fuzzEditing(_ text: String) {
     var editor = Editor(scene)
+    for entry in AddressList.entries(in: text) {
+        precondition(AddressList.networks(inRange: entry.text)?.count ?? 0 < 256)
+    }
     if let root = try? YAMLReader.parse(text, file: "fuzz") { try? editor.merge(manifest: root) }
     let words = text.split(separator: " ").map(String.init)
     guard let first = words.first else { return }

@@ -68,7 +68,9 @@ private let stages = [Stage(Drawings.routers), Stage(Drawings.vlans), Stage(serv
 private func fuzz(_ kind: UInt8, _ bytes: UnsafeRawBufferPointer) {
     if kind & 8 != 0 { return fuzzStore(kind, Array(bytes)) }
     switch kind % 8 {
-    case 0: fuzzFrame(bytes)
+    case 0:
+        fuzzFrame(bytes)
+        fuzzSuggestions(Array(bytes))
     case 1:
         _ = GRE.parse(bytes.bytes)
         _ = VXLAN.parse(bytes.bytes)

@@ -24,7 +24,7 @@ struct GrowthCase {
                 grow: { size, varied in (1...size).map { (key.copy($0), value.varying($0, varied)) } },
                 fields: value.fieldNames)
             let others = topology.keys(of: key.kind, tenant: key.tenant).filter { $0 != key }.sorted()
-            return [copies]
+            return [copies] + pairs(kind, key, value)
                 + paths.flatMap { path -> [GrowthCase] in
                     let name = "\(kind):" + path.filter { Int($0) == nil }.joined(separator: ".")
                     return value[path].items.flatMap { item in
@@ -39,6 +39,30 @@ struct GrowthCase {
                             }
                     }
                 }
+        }
+    }
+
+    /// Two lists of one object grow together, which shows costs that are their product. Where the first has networks, the nth
+    /// item of the second moves to the nth network, as a range does within its subnet.
+    private static func pairs(_ kind: String, _ key: ObjectKey, _ value: Value) -> [GrowthCase] {
+        let lists = value.members.filter { $0.value.isArray && !$0.value.items.isEmpty }
+        return lists.indices.flatMap { index in
+            lists[(index + 1)...].map { second in
+                let first = lists[index]
+                let (one, other) = (first.value.items[0], second.value.items[0])
+                let length = one.text.flatMap { try? InterfaceAddress(parsing: $0) }?.length
+                func grow(_ size: Int, _ varied: (String) -> Bool) -> Objects {
+                    var grown = value
+                    grown[first.key] = .array((0..<size).map { one.varying($0) { varied($0) || $0.isEmpty } })
+                    grown[second.key] = .array(
+                        (0..<size).map { step in
+                            length.map { other.shifting(step, networksOfLength: $0).varying(step) { $0 == "id" } }
+                                ?? other.varying(step, varied)
+                        })
+                    return [(key, grown)]
+                }
+                return GrowthCase(name: "\(kind):\(first.key)+\(second.key)", grow: grow, fields: other.fieldNames)
+            }
         }
     }
 
@@ -99,6 +123,20 @@ extension Value {
     fileprivate func renaming(_ old: String, to new: String) -> Value {
         guard case .string(let text) = content else { return mapChildren { $1.renaming(old, to: new) } }
         return .string(text.split(separator: " ").map { $0 == old ? new : String($0) }.joined(separator: " "))
+    }
+
+    /// Moves all addresses, networks and ranges by some networks of a prefix length.
+    fileprivate func shifting(_ step: Int, networksOfLength length: Int) -> Value {
+        guard case .string(let text) = content else {
+            return mapChildren { $1.shifting(step, networksOfLength: length) }
+        }
+        let ends = text.split(separator: "-", omittingEmptySubsequences: false).map { end -> String in
+            let plain = end.prefix { $0 != "/" }
+            guard let address = IPAddress(String(plain)), (1...64).contains(length) else { return String(end) }
+            let high = address.high &+ UInt64(step) << UInt64(64 - length)
+            return "\(IPAddress(high: high, low: address.low, family: address.family))\(end.dropFirst(plain.count))"
+        }
+        return .string(ends.joined(separator: "-"))
     }
 
     /// The nth copy: with the next numbers, addresses, networks and names.

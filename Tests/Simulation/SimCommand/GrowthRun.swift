@@ -3,6 +3,7 @@ import ArgumentParser
 import Fabric
 import Fields
 import Glibc
+import Machines
 import Manifest
 import Reachability
 import Simulation
@@ -47,6 +48,12 @@ struct GrowthRun: ParsableArguments {
             _ = TopologyDifference(from: sample, to: topology).tags(from: sample, to: topology)
             return Fabric(topology.withOutside(on: "h1"), localHost: "h1")
         }
+        measure("preview") {
+            let keys = objects.map(\.key)
+            for key in keys { _ = ObjectChange(key: key, before: sample[key], after: topology[key]).lines }
+            _ = topology.warnings(of: Set(keys.compactMap(\.tenant))) + topology.shadowedRules(in: keys)
+        }
+        _ = measure("impact") { Impact(of: objects.map(\.key), from: sample, to: topology, viewer: nil) { _ in [] } }
         let workloads = sample.ports.values.filter { $0.kind == .bridge && $0.addresses.first?.address.family == .ipv4 }
             .sorted { $0.path < $1.path }
         measure("simulate") { simulate(between: workloads, fabric) }

@@ -273,4 +273,50 @@ def without_quorum(lan):
     check("the guest still serves", answers("web", client.place, first, 80))
 
 
-main(life, identity, search, on_request=[many, without_quorum])
+def declared(lan):
+    build(lan, 2, NETWORK.replace("hostBridge:", "workloads: { crm: { address: 10.0.1.200, security: ssh } }, hostBridge:"))
+    crm, client = Guest(lan, 100, "CRM.example.org", "n1").start(), Guest(lan, 101, "client", "n2").start()
+    check("a guest boots with its declared address", crm.lease() == "10.0.1.200" and client.lease())
+    check("and groups", answers("CRM", client.place, crm.address, 22) and ask(client.place, crm.address, 80) is None)
+    crm.name = "renamed"
+    crm.stop()
+    crm.move_configuration("n2")
+    crm.save()
+    crm.start()
+    check("it keeps them under another name on another host", crm.lease() == "10.0.1.200" and answers("CRM", client.place, crm.address, 22))
+
+    lan.ask("n1", "set", "port", "client", "security=ssh")
+    lan.ask("n1", "add", "tenant", "shop", "expect", "client cannot reach crm tcp 80")
+    stranger = Guest(lan, 102, "stranger", "n1")
+    stranger.file.unlink()
+    stranger.start()
+    until(lambda: "tap102i0" in ports(lan), "a guest that no hypervisor claims gets a port")
+    lan.ask("n1", "set", "port", "tap102i0", "security=ssh")
+    for name, options in ("export", []), ("managed", ["--managed"]):
+        with open(f"{lan.directory}/{name}.yaml", "w") as file:
+            file.write(lan.ask("n1", "export", *options) + "\n")
+        check(f"the {name} file equals the cluster", "nothing to change" in lan.ask("n1", "diff", file.name))
+    check("the export is valid without its guests", "no errors" in lan.run("check", f"{lan.directory}/export.yaml"))
+    lan.ask("n1", "set", "bridge", "lan", "hostBridge=vmbr11")
+    until(lambda: "tap102i0" not in ports(lan), "another hostBridge disconnects it")
+    lan.ask("n1", "undo")
+    wait_for(lambda: all("alias selvage" in sh(host, "ip link show vmbr10") for host in lan.hosts), 20, "the bridges")
+    sh(lan.places["n1"], "ip link set tap102i0 master vmbr10")
+    until(lambda: ports(lan).get("tap102i0", {}).get("security") == ["ssh"], "it returns with its groups")
+
+
+def proxmox_defaults(lan):
+    build(lan, 1, NETWORK.replace("outside: hosts", "outside: hosts, publish: [{ port: 8000, to: lan/vm, target: 80 }]"))
+    container = Guest(lan, 100, "ct", "n1", container=True, firewall=True, static="10.0.1.50").start()
+    vm = Guest(lan, 101, "vm", "n1", firewall=True, static="10.0.1.201").start()
+    for guest in container, vm:
+        guest.configure(guest.static)
+    check("static and cloud-init addresses work", answers("vm", container.place, vm.static, 80) and answers("ct", vm.place, container.static, 80))
+    for vmid, address in (102, "10.0.1.1"), (103, container.static):
+        Guest(lan, vmid, f"thief{vmid}", "n1", container=True, static=address).start()
+        check(f"a guest can't take {address}", lan.alarm("n1", "host-bridge", f"static address {address}: is in use"))
+    sh(lan.places["n1"], "sysctl -qw net.bridge.bridge-nf-call-iptables=1 net.bridge.bridge-nf-call-ip6tables=1")
+    check("a guest behind the firewall reaches its own host's published port", answers("vm", container.place, host_address(1), 8000))
+
+
+main(life, identity, search, on_request=[many, without_quorum, declared, proxmox_defaults])

@@ -65,9 +65,9 @@ def serve(place, name, port, kind=socket.SOCK_STREAM, address="::"):
     return server
 
 
-def connect(place, address, port, kind=socket.SOCK_STREAM, source_port=0):
+def connect(place, address, port, kind=socket.SOCK_STREAM, source_port=0, seconds=SLOWNESS):
     client = socket_at(place, socket.AF_INET6 if ":" in address else socket.AF_INET, kind)
-    client.settimeout(SLOWNESS)
+    client.settimeout(seconds)
     client.bind(("", source_port))
     client.connect((address, port))
     return client

@@ -26,11 +26,11 @@ def create_cluster():
 class Guest:
     """Its eth0 is a bridge with a leg for each host, so that it can migrate with its sockets."""
 
-    def __init__(self, lan, vmid, name, host, bridge="vmbr10", firewall=False, mac=None, container=False):
+    def __init__(self, lan, vmid, name, host, bridge="vmbr10", firewall=False, mac=None, container=False, static=None):
         self.lan, self.vmid, self.name, self.host, self.bridge, self.firewall = lan, vmid, name, host, bridge, firewall
         self.mac, self.container = mac or f"bc:24:11:00:{vmid >> 8:02x}:{vmid & 255:02x}", container
         self.interface = f"{'veth' if container else 'tap'}{vmid}i0"
-        self.address, self.running = None, False
+        self.address, self.running, self.static = None, False, static
         self.place = lan.places[f"guest {len(lan.places)}"] = hosts.Place()
         sh(self.place, f"""ip link add eth0 address {self.mac} mtu 1450 type bridge mcast_snooping 0; ip link set eth0 up
             sysctl -q net.ipv6.conf.default.disable_ipv6=1 net.ipv6.conf.eth0.accept_dad=0""")
@@ -46,7 +46,9 @@ class Guest:
         self.file.parent.mkdir(parents=True, exist_ok=True)
         head = f"hostname: {self.name}\nnet0: name=eth0,hwaddr=" if self.container else f"name: {self.name}\nnet0: virtio="
         new = self.file.with_suffix(".tmp")
-        new.write_text(f"{head}{self.mac.upper()},bridge={self.bridge},firewall={int(self.firewall)}\n")
+        cloud_init = f"\nide2: local-lvm:vm-{self.vmid}-cloudinit,media=cdrom\nipconfig0: gw=10.0.1.1"
+        static = f"{'' if self.container else cloud_init},ip={self.static}/24" if self.static else ""
+        new.write_text(f"{head}{self.mac.upper()},bridge={self.bridge},firewall={int(self.firewall)}{static}\n")
         new.rename(self.file)
 
     def create_interface(self, host):
@@ -106,6 +108,9 @@ class Guest:
 
     def lease(self):
         output = sh(self.place, "busybox udhcpc -i eth0 -f -q -n -T 1 -t 50 -s /bin/true 2>&1")
-        self.address = re.search(r"lease of (\S+)", output)[1]
+        return self.configure(re.search(r"lease of (\S+)", output)[1])
+
+    def configure(self, address):
+        self.address = address
         sh(self.place, f"ip -4 address flush dev eth0; ip address add {self.address}/24 dev eth0; ip route add default via 10.0.1.1")
         return self.address

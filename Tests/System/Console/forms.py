@@ -7,6 +7,7 @@ import shlex
 import subprocess
 import sys
 
+import tiers
 from playwright.sync_api import expect
 from stage import (
     FILTERS,
@@ -251,6 +252,93 @@ def tables():
     shows(page, "3,004 workloads")
 
 
+def stored(kind, name):
+    return json.loads(lab.ask("get", kind, name, "--json"))
+
+
+def editing():
+    """What the forms create, they also change and delete."""
+    lab.ask("apply", "-", text="""tenants: { edit: { securityGroups: { a: { in: [{ protocol: tcp, port: 22 }, { protocol: tcp, port: 80 }] }, b: {} },
+        chains: { c: [{ protocol: tcp, port: 25, action: drop }] },
+        bridges: { lan: { subnet: 10.7.0.0/24, ports: { vm: { address: 10.7.0.5, labels: { app: crm } } } } },
+        routers: { gw: { links: lan, outside: hosts, publish: [{ port: 7000, to: lan/vm }] } } } }""")
+    page = lab.page(LOCAL)
+
+    def change(kind, name, button, values=None):
+        visit(page, f"map?tenant=edit&kind={kind}&name=edit/{name}")
+        (page.locator("aside").get_by_role("button", name="Delete", exact=True).last.click if button == "Delete all" else lambda: click(page, button))()
+        fill(page, values or {})
+        audit(page)
+        apply(page)
+
+    change("security-group", "a", "Edit", {"Ports": "2222, 2223", "Source group": "b", "Description": MARKUP})
+    assert stored("security-group", "edit/a")["in"][0] == {
+        "id": "1", "description": MARKUP, "match": {"protocol": ["tcp"], "port": ["2222", "2223"], "group": ["b"]}}
+    shows(page, MARKUP)
+    change("security-group", "a", "Delete")
+    assert [rule["match"]["port"] for rule in stored("security-group", "edit/a")["in"]] == [["80"]]
+    change("chain", "c", "Edit", {"Action": "reject"})
+    assert stored("chain", "edit/c")["rules"][0]["action"] == "reject"
+    change("chain", "c", "Delete")
+    assert stored("chain", "edit/c")["rules"] == []
+    change("port", "lan/vm", "Set groups", {"Security groups": "a"})
+    assert stored("port", "edit/lan/vm")["security"] == ["a"]
+    shows(page, "app=crm")
+    change("router", "gw", "Edit", {"Target port": "80"})
+    assert stored("router", "edit/gw")["publish"][0]["target"] == 80
+    change("router", "gw", "Delete")
+    assert "publish" not in stored("router", "edit/gw")
+    change("bridge", "lan", "Edit", {"Description": "office"})
+    shows(page, "office")
+    with lab.refusals("404"):
+        for kind, name in ("router", "gw"), ("bridge", "lan"), ("security-group", "b"):
+            change(kind, name, "Delete all")
+            assert f"edit/{name}" not in lab.ask("get", f"{kind}s")
+    lab.ask("delete", "tenant", "edit", "--all")
+
+
+def maintenance():
+    page = lab.page(LOCAL)
+    lab.ask("cluster", "keys", "create", "leaked")
+    click(page, "Credentials")
+    page.get_by_role("row").filter(has_text="leaked").get_by_role("button").click()
+    audit(page)
+    click(page, "Revoke leaked for good")
+    wait_for(lambda: "leaked" not in lab.ask("cluster", "keys", "list"), "the key's end")
+    click(page, "Close")
+    page.get_by_role("row").filter(has_text="h2").get_by_role("button", name="Drain").click()
+    shows(page, "still on this host", "dialog")
+    click(page, "Drain host")
+    wait_for(lambda: stored("host", "h2").get("drained"), "the drain")
+    click(page, "Return to service")
+    wait_for(lambda: not stored("host", "h2").get("drained"), "the drain's end")
+
+
+def service_map():
+    sender = tiers.start(lab, tiers.SHOP, 1, tiers.FORBIDDEN)
+    page = lab.page(LOCAL)
+    visit(page, "servicemap?tenant=store")
+    expect(page.locator(".graph .node")).to_have_count(8)
+    expect(page.locator(".graph path.dropped")).to_have_count(2)
+    for width in 420, 1440:
+        page.set_viewport_size({"width": width, "height": 900})
+        audit(page)
+    page.locator(".graph .row").filter(has_text="tcp 22").click()
+    click(page, "Allow this")
+    fill(page, {"Source": "web"})
+    apply(page)
+    assert {"protocol": ["tcp"], "port": ["22"], "group": ["web"]} in [rule["match"] for rule in stored("security-group", "store/db")["in"]]
+    visit(page, "servicemap?tenant=store&node=group:store/cache")
+    click(page, "Suggest a security group")
+    fill(page, {"Watch for": "10"})
+    click(page, "Watch")
+    # Nothing answers these SYNs.
+    shows(page, "cache-observed leaves out unanswered attempts: tcp 6379", "dialog")
+    audit(page)
+    sender.terminate()
+    lab.ask("delete", "tenant", "store", "--all")
+
+
 assert set(sys.argv[2:]) <= set(globals()), "no such scene"
 with Stage("test-console-forms") as lab:
     lab.up(FILTERS)
@@ -259,4 +347,4 @@ with Stage("test-console-forms") as lab:
         for listener in "TCP6-LISTEN:8080", "UDP4-RECVFROM:5353":
             lab.start(lab.at(server, "socat", f"{listener},fork,reuseaddr", "PIPE"), stderr=subprocess.DEVNULL)
     play(lab, each_filter, two_filters, stateful_chains, no_rule_helps, tenant, network, rule_and_published_port)
-    play(lab, bad_input, credentials, protected, tables)
+    play(lab, bad_input, credentials, editing, maintenance, service_map, protected, tables)

@@ -1,7 +1,10 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Measures the console with 20,000 ports, with ten pages, and under a flood.   scale.py BINARY [MINUTES]"""
+"""Measures the console with a service map of 1,000 workloads, with 20,000 ports, with ten pages, and under a flood.
+
+   scale.py BINARY [MINUTES | map]"""
 
 import http.client
+import os
 import ssl
 import statistics
 import subprocess
@@ -9,7 +12,8 @@ import sys
 import time
 from urllib.parse import urlsplit
 
-from stage import SHOP, Stage, largest, visit
+import tiers
+from stage import EMPTY, SHOP, Stage, largest, visit
 
 # Each SYN opens a connection. One in ten goes to a closed port.
 FLOOD = """
@@ -85,6 +89,21 @@ def flood(page, minutes):
         report(f"minute {minute}, {(lab.work / 'rates').read_text().split()[-1]} connections/s, {memory}; the next frame", frames)
 
 
+def service_map():
+    """Forty groups of 25 workloads. All of them have sent or received when the measurement begins."""
+    tiers.start(lab, tiers.many_shops(5), 25)
+    time.sleep(40)
+    page = lab.page(lab.console())
+    visit(page, "servicemap")
+    report("first service map", [timed(page.reload, lambda: page.evaluate(APPEARANCE, ".graph .node")) for _ in range(5)])
+    page.screenshot(path=os.environ.get("SCREENSHOT", lab.work / "map.png"), full_page=True)
+
+
+with Stage("bench-service-map") as lab:
+    lab.up(EMPTY)
+    service_map()
+if sys.argv[2:] == ["map"]:
+    sys.exit()
 with Stage("bench-console") as lab:
     lab.up(SHOP)
     lab.ask("apply", "-", "--wait", text=largest())

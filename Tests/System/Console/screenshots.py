@@ -10,10 +10,11 @@ import subprocess
 import sys
 from pathlib import Path
 
+import tiers
 from stage import EMPTY, SHOP, Stage, click, fill, largest, settle, visit
 
 TRACE = "map?from=acme/office/desk&to=acme/db/sql1&service=tcp+5432"
-VIEWS = {view: view for view in ("overview", "map", "workloads", "services", "groups", "traffic", "history", "edit")}
+VIEWS = {view: view for view in ("overview", "map", "servicemap", "workloads", "services", "groups", "traffic", "history", "edit")}
 FURTHER = {
     "shop": {
         "trace": TRACE,
@@ -64,8 +65,10 @@ if sys.argv[2:]:
             gallery(stage, chosen, sys.argv[2])
 else:
     with Stage("shop") as stage:
-        stage.up(SHOP)
-        front = stage.page(stage.console(), device_scale_factor=1.5)
-        front.set_viewport_size({"width": 1280, "height": 610})
-        visit(front, TRACE + "&tenant=acme")
+        stage.up(EMPTY)
+        tiers.start(stage, tiers.SHOP, 3, tiers.FORBIDDEN)
+        front = stage.page(stage.console(), device_scale_factor=2)
+        front.set_viewport_size({"width": 1360, "height": 760})
+        visit(front, "servicemap")
+        front.wait_for_timeout(6000)
         front.screenshot(path=Path(__file__).parents[3] / "docs/console.png")

@@ -34,6 +34,7 @@ import Topology
         ("ports/acme/web/vm2", #"{"host": "veiled-host"}"#, false),
         ("ports/acme/web/vm1", #"{"qos": null}"#, false),
         ("ports/acme/web/vm2", #"{"owner": "cni"}"#, false),
+        ("ports/acme/web/vm2", #"{"workload": "other"}"#, false),
         ("ports/acme/web/vm2", #"{"uuid": "7f7e8a30-1111-4222-8333-000000000001"}"#, false),
         ("ports/acme/web/vm2", #"{"owner": "incus", "guest": {"id": "other", "host": "h1"}}"#, false),
         ("ports/acme/web/vm2", #"{"keep": 5}"#, false),

@@ -121,7 +121,7 @@ private final class OutsideRouter: Sendable {
                 for address in addresses { try route.addAddress(address, to: Self.bridge) }
             }
         }
-        try writeFile(configuration(hasLiveness: hasLiveness), to: files.configuration)
+        try Files.write(configuration(hasLiveness: hasLiveness), to: files.configuration)
         let next = try BirdProcess.start(
             files.configuration, socket: files.socket, in: host, isRecovering: isRecovering, log: -1, shutdownRelay: nil
         )

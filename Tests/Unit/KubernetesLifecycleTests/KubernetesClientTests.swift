@@ -82,6 +82,18 @@ struct KubernetesClientTests {
             [config.authority, config.certificate, config.key] == [.inline("ca"), .file("/etc/crt"), .file("/key")])
     }
 
+    @Test func aKubeconfigAndItsTokenMayHaveByteOrderMarks() throws {
+        let directory = NSTemporaryDirectory() + UUID().uuidString
+        try FileManager.default.createDirectory(atPath: directory, withIntermediateDirectories: true)
+        defer { try? FileManager.default.removeItem(atPath: directory) }
+        let path = directory + "/config"
+        let text = kubeconfig(
+            cluster: "server: 'https://a', certificate-authority-data: Y2E=", user: "tokenFile: token")
+        try text.write(toFile: path, atomically: false, encoding: .utf16)
+        try Data("\u{feff}secret".utf8).write(to: URL(fileURLWithPath: directory + "/token"))
+        #expect(try Kubeconfig(Kubeconfig.Source.file(path).read(), path: path).token?.read() == "secret")
+    }
+
     @Test(arguments: [
         ("server: 'https://a', certificate-authority: ca", "exec: {command: x}", "'exec'"),
         ("server: 'https://a', insecure-skip-tls-verify: true", "token: t", "verified"),

@@ -16,16 +16,21 @@ import Wire
     /// Only the API has these.
     private static let bindingKeys = [
         "next", "keep", "published", "container", "novaMetadata", "originalName", "guest", "hostRoutes", "origin",
-        "drained", "scheduledOn",
+        "drained", "scheduledOn", "workload", "undeclared",
     ]
 
     init() throws {
         var topology = try ManifestReader.read(path: repository + "/Tests/Compatibility/Fixtures/objects.yaml").topology
         for key in topology.keys { topology[key]?.content.assignedKey = 0 }
+        let settings: Value = [
+            "security": ["closed"], "allowed": ["10.1.0.9"], "groups": ["all"], "inbound": "nothing",
+            "outbound": "nothing", "egress": "nothing", "aliases": ["www"], "qos": ["egress": "1M"],
+            "labels": ["app": "web"], "enabled": false,
+        ]
         // Fields and kinds that manifests don't have.
         let container: Value = [
             "owner": "cni", "origin": "pod:default/b", "host": "h1", "interface": "sv1", "keep": .integer(60),
-            "container": "c1", "scheduledOn": "h1",
+            "container": "c1", "scheduledOn": "h1", "workload": "web", "undeclared": settings,
             "originalName": "quiet/old", "hostRoutes": ["10.96.0.0/12"],
             "guest": ["id": "incus 1", "name": "b", "host": "h1", "interface": "veth1", "deletedAt": .integer(9)],
             "next": ["host": "h2", "interface": "sv1"],
@@ -44,6 +49,24 @@ import Wire
         topology.hosts["h1"]?.isDrained = true
         // Released versions must be able to apply the samples' file, and lack these.
         topology.zones["default"]?.port = 8472
+        let declaration = settings.merging(["name": "web", "address": ["10.1.0.5/16"]])
+        let additions: [(ObjectKind, String, Value)] = [
+            (Bridge.kind, "plain/off", ["workloads": [declaration]]),
+            (
+                Chain.kind, "home/near",
+                ["rules": [["action": "drop", "match": ["sender": "same-host"], "description": "a ban"]]]
+            ),
+
+        ]
+        for key in topology.keys(of: Protection.kind) {
+            let value = try #require(topology[key]).value(patchedBy: ["strict": true])
+            topology[key] = TopologyObject(key, from: value, Reading(.api), in: topology)
+        }
+        for (kind, name, patch) in additions {
+            let key = try #require(ObjectKey(kind, name))
+            let value = try #require(topology[key]).value(patchedBy: patch)
+            topology[key] = TopologyObject(key, from: value, Reading(.api), in: topology)
+        }
         var cluster = try #require(topology.kubernetesCluster(of: "home"))
         (cluster.settings.hasDedicatedHosts, cluster.settings.restrictsLearners) = (true, true)
         cluster.settings.routedNetworks = [try Prefix(parsing: "198.51.100.0/24")]

@@ -27,7 +27,7 @@ let repository = "/" + #filePath.split(separator: "/").dropLast(4).joined(separa
         let rows = keys.filter { !$0.name.hasPrefix("not") }.map { key in
             if key.isInline { return "| [conditions](#conditions) | | \(key.usual) | \(key.help) |" }
             let names = keys.filter { $0.name == key.name || $0.name.lowercased() == "not" + key.name.lowercased() }.map
-            { "`\($0.name)`" + (KeyAliases.byKey[$0.name].map { " or `\($0)`" } ?? "") }
+            { "`\($0.name)`" + $0.otherNames.map { " or `\($0)`" }.joined() }
             let usual = key.requiredIn.contains(.manifest) ? "required" : key.usual.isEmpty ? "none" : key.usual
             return
                 "| \(names.joined(separator: ", "))\(key.access == .tenants ? "" : " **op**") | \(key.syntax) | \(usual) | \(key.help) |"

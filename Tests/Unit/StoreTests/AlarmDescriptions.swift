@@ -19,7 +19,7 @@ extension Alarm.Kind {
             """
             * **Cause:** In a cluster of three or more Raft voters, a voter is down, unreachable or failing to store \
             changes. The `lagging` alarm describes the last case.
-            * **Impact:** The cluster [tolerates fewer failures](../concepts/high-availability.md). The other hosts \
+            * **Impact:** The cluster [tolerates fewer failures](../concepts/guarantees.md). The other hosts \
             keep working.
             * **Action:** Start or repair the voter, or open TCP port 7420. If the voter is permanently lost, run \
             `selvage cluster remove`.
@@ -36,7 +36,7 @@ extension Alarm.Kind {
         case .rollback:
             """
             * **Cause:** The node has lost changes that it acknowledged: its disk was restored from a copy, or its \
-            Raft log (`log.db`) or state database (`state.db`) is [damaged or missing](../concepts/storage.md).
+            Raft log (`log.db`) or state database (`state.db`) is [damaged or missing](../how-to/backup.md#disk-failures).
             * **Impact:** The node stays out of elections until it has caught up or reached all other voters, and may \
             restart itself once. A sole voter with a damaged log loses the changes that weren't yet in `state.db`, and \
             shows the alarm for an hour.
@@ -154,7 +154,7 @@ extension Alarm.Kind {
             * **Action:** Check the clocks, then run `selvage cluster certs --rotate` on a voter. If the CA expired \
             during an unfinished rotation, start or remove the nodes that are down, and then run that command with \
             `--grace-days 0` to retire the old CA without a grace period. Renew client certificates with \
-            `selvage cluster certs --issue NAME`.
+            `selvage cluster certs create NAME`.
             """
         case .secrets:
             """
@@ -340,7 +340,7 @@ extension Alarm.Kind {
             """
             * **Cause:** A configuration change made with `--confirm` should roll back automatically because it wasn't \
             confirmed in time, but the Raft leader can't roll it back.
-            * **Impact:** The [unconfirmed change](../how-to/history.md) stays in effect. The leader retries every 2 \
+            * **Impact:** The [unconfirmed change](../how-to/changes.md#history-and-undo) stays in effect. The leader retries every 2 \
             to 30 seconds.
             * **Action:** Undo the later changes that conflict with it, or keep it with `selvage confirm REVISION`.
             """
@@ -435,7 +435,7 @@ extension Alarm.Kind {
             """
         case .vip:
             """
-            * **Cause:** The host can't [announce a VIP](../how-to/external-vips.md) on its LAN or through BGP, or a \
+            * **Cause:** The host can't [announce a VIP](../how-to/load-balancing.md#external-vips) on its LAN or through BGP, or a \
             BGP session configured in `hostBgp` is down. The alarm also appears if the host can't listen on a health \
             port. External load balancers query that port to learn whether the host serves a VIP. A host is limited to \
             4096 announced addresses and 1024 health ports.
@@ -477,7 +477,7 @@ extension Alarm.Kind {
             """
         case .metadata:
             """
-            * **Cause:** [Nova's](../how-to/nova.md) metadata service is unreachable, doesn't respond within 30 \
+            * **Cause:** [Nova's](../how-to/neutron.md#nova) metadata service is unreachable, doesn't respond within 30 \
             seconds, returns a 5xx status or rejects the signature. The alarm stays on the instance's host until a \
             request succeeds.
             * **Impact:** Instances can't fetch metadata. Other traffic is unaffected.

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import Consensus
 import Foundation
+import Linux
 import Store
 import TestSupport
 import Testing

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import Consensus
+import Linux
 import NIOCore
 import Store
 import Synchronization
