@@ -133,6 +133,7 @@ timing: need-root setup-test-system build       ## enforce the tight bounds on t
 bench: need-root setup-bench test-image         ## benchmark Selvage against other products (writes bench.json), then run scale and timing
 	$(BUILD) --product selvage-bench
 	python3 Tests/Bench/bench.py $(abspath $(BIN)) $(abspath .build/$(CONFIG)/selvage-bench)
+	Tests/System/Console/run scale $(BIN) map
 	$(MAKE) scale timing
 
 scale: need-root setup-test-system build        ## measure full and busy clusters (ONLY="flows ports:250" for parts)

@@ -107,7 +107,7 @@ def slips(c):
         (f"diff {tempfile.mkdtemp(dir=c.directory)}", "has no manifests", 2),
         ("delete host n2", "still used by acme/web/a", 1), ("delete port acme/web/gw", "is linked to acme/gw/web\n    --cascade", 1),
         ("delete bridge acme/web", "--cascade", 1), ("delete security-group acme/ssh", "still used by acme/web/a", 1),
-        ("delete tenant acme", "acme: {}", 3), ("cluster token --ttl 1s", "--ttl 1s: use 1m to 7d", 1),
+        ("delete tenant acme", "selvage delete tenant acme --all", 3), ("cluster token --ttl 1s", "--ttl 1s: use 1m to 7d", 1),
         ("cluster certs --issue bob+smith", '"bob+smith": isn\'t a valid name', 1),
     ]:
         refused(f"{command} names the way out", text, code, lambda: c.ask("n1", *command.split()))

@@ -118,7 +118,7 @@ def operator():
     click(page, "Why?", "link")
     shows(page, "Dropped at acme/db/sql1")
     visit(page, SQL1 + "&tab=Rules")
-    shows(page, re.compile("rule sql[1-9].*rule rest[1-9].*key ops"), "aside")
+    shows(page, re.compile("rule sqlEditDelete[1-9].*rule rest[1-9].*key ops"), "aside")
     visit(page, "map?from=wan&to=203.0.113.10&service=80")
     shows(page, "Arrives at acme/web/www")
     visit(page, "map?from=desk&to=globex/build/runner1")
@@ -208,7 +208,7 @@ def rival():
     session = page.request.get(LOCAL.split("#")[0] + "v1/session", headers={"Authorization": "Bearer " + LOCAL.split("=")[1]}).json()
     page.route("**/v1/session", lambda route: route.fulfill(json=session))
     page.wait_for_event("request", lambda request: request.url.endswith("/session"))
-    change('"443"', '"8443"')
+    change("443", "8443")
     with lab.refusals("409"):
         click(page, "Apply")
         shows(page, "was changed since the export", ".notice")

@@ -73,7 +73,7 @@ analyze "$work/gre" gre.key ip.src ip.dst icmp.type
 says "$work/gre" "^0x00000063	.*,10.0.1.11	.*,10.0.1.12	8" || fail "GRE is not read: $(cat "$work/gre")"
 received() { at acme/security/far ip -s -o link show eth0 | sed 's/.*RX: *bytes[^\\]*\\ *\([0-9]*\).*/\1/'; }
 # A limit: of much no more is copied than that, and what is copied from goes on.
-sed "s|gre $h3 key 99|acme/security/far|; s|direction: \[both\]|direction: [\"in\"]\n        limit: [\"${LIMIT:-8}M\"]|; /- { *protocol: \[icmp/d; /- { *protocol: \[udp/d; /- {.*destinationPort: .*7/d; /^ *match:/d" "$work/gre.yaml" >"$work/limit.yaml"
+sed "s|gre $h3 key 99|acme/security/far|; s|direction: \[both\]|direction: [\"in\"]\n        limit: [\"${LIMIT:-8}M\"]|; /- { *protocol: icmp/d; /- { *protocol: udp/d; /- {.*destinationPort: .*7/d; /^ *match:/d" "$work/gre.yaml" >"$work/limit.yaml"
 grep -q 'limit' "$work/limit.yaml" || fail "the manifest was not changed as meant"
 quietly "$selvage" apply "$work/limit.yaml" --wait --lab $lab || fail "apply: $(cat "$work/limit.yaml")"
 at acme/office/phone iperf3 -s -1 --forceflush >"$work/server" 2>&1 &
