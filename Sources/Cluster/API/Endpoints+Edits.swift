@@ -33,17 +33,29 @@ extension ChangeEndpoints {
             let edits = try values.map(Edit.init)
             // The analysis compares by name, so it would list all connections of a renamed port twice.
             let onlyRenames = values.allSatisfy { $0["action"] == "rename" }
-            return try .json(
-                try await PlanAnswer(for: call, on: node, impact: onlyRenames ? .never : .always) { draft in
-                    let editor = try call.editing(draft.topology) { editor in
-                        for edit in edits {
-                            try editor.apply(edit)
-                            try call.check(editor.reading)
+            var deleted: ObjectKey?
+            if values.count == 1, values[0]["action"] == "delete", let name = values[0]["name"]?.text {
+                deleted = values[0]["kind"]?.text.flatMap(ObjectKind.named).flatMap { ObjectKey($0, name) }
+            }
+            do {
+                return try .json(
+                    try await PlanAnswer(for: call, on: node, impact: onlyRenames ? .never : .always) { draft in
+                        let editor = try call.editing(draft.topology) { editor in
+                            for edit in edits {
+                                try editor.apply(edit)
+                                try call.check(editor.reading)
+                            }
                         }
-                    }
-                    draft.isRename = onlyRenames
-                    return try Self.plan(editor, call, &draft)
-                })
+                        draft.isRename = onlyRenames
+                        return try Self.plan(editor, call, &draft)
+                    })
+            } catch let error as APIError where error.type == "invalid" {
+                // Errors about the object itself already explain the refusal.
+                guard let deleted, !error.problems.contains(where: { $0.object.hasSuffix(deleted.name) }) else {
+                    throw error
+                }
+                throw ObjectEndpoints.explain(error, deleting: deleted, true, node.replica.state.topology)
+            }
         }
     }
 

@@ -163,7 +163,7 @@ extension ObjectEndpoints {
     }
 
     /// Describes a refused deletion by the object's users. The log only finds that they would name something that doesn't exist.
-    private static func explain(_ error: APIError, deleting key: ObjectKey, _ cascade: Bool, _ topology: Topology)
+    package static func explain(_ error: APIError, deleting key: ObjectKey, _ cascade: Bool, _ topology: Topology)
         -> APIError
     {
         if error.status == 404, key.kind.layout == .inTenant, topology.tenants.contains(key.name) {

@@ -31,14 +31,28 @@ extension Addresses {
         [1 << 24..<127 << 24, 128 << 24..<0xa9fe << 16, 0xa9ff << 16..<224 << 24, 1 << 112..<0xfe << 120]
             as [Range<UInt128>])
 
-    init(networks: some Sequence<Prefix>) { self.init(networks.map(\.numbers)) }
+    /// `RangeSet` sorts without specialization, which is slow unless the ranges are already in order.
+    init(networks: some Sequence<Prefix>) {
+        self.init(networks.map(\.numbers).sorted { $0.lowerBound < $1.lowerBound })
+    }
     init(addresses: some Sequence<IPAddress>) { self.init(networks: addresses.map { Prefix($0) }) }
     init(all family: AddressFamily) { self = Addresses(networks: [.all(family)]).intersection(.routed) }
+
+    /// The other routed addresses of a family. With many ranges, `subtracting` would take quadratic time.
+    func complement(in family: AddressFamily) -> Addresses {
+        var gaps: [Range<UInt128>] = []
+        var start: UInt128 = 0
+        for range in ranges {
+            gaps.append(start..<range.lowerBound)
+            start = range.upperBound
+        }
+        return Addresses(gaps + [start..<UInt128.max]).intersection(Addresses(all: family))
+    }
 
     /// Addresses, networks and ranges of one family. Most of all is written as `0.0.0.0/0`, and exceptions with `not`.
     var words: [String] {
         guard let family else { return [] }
-        let rest = Addresses(all: family).subtracting(self)
+        let rest = complement(in: family)
         return rest.size < size
             ? ["\(Prefix.all(family))"] + rest.ranges.map { "not " + Self.word($0) } : ranges.map(Self.word)
     }

@@ -54,7 +54,7 @@ struct EndSummary {
         }
         if end.kind == "outside", ids == exits { (end.names, end.count) = ([], 0) }
         guard let family = addresses.family, !terminals.isEmpty else { return end.words(preposition) }
-        let absent = Addresses(all: family).subtracting(addresses)
+        let absent = addresses.complement(in: family)
         if end.kind == "outside" {
             let internet = Addresses(terminals.flatMap(\.beyond.ranges))
                 .subtracting(Addresses(networks: [Transit.network(family)]))

@@ -188,7 +188,11 @@ extension ClusterCommand {
             let request = ClientCertificateRequest(
                 name: name, role: role, days: days,
                 certificateRequest: try CertificateRequest(key: secret, commonName: name).pem)
+            let earlier = try await listClients()?.filter { $0.name == name && $0.revoked == nil } ?? []
             let answer: ClientCertificateAnswer = try await client.value("POST", "/v1/cluster/clients", body: request)
+            for old in earlier {
+                note("the earlier certificate stays valid until you run: selvage cluster certs delete \(old.serial)")
+            }
             if out == "-" {
                 return try FileArgument.write(
                     Array((try secret.pem() + answer.certificate + answer.authorities).utf8), to: out)
@@ -270,6 +274,9 @@ extension ClusterCommand {
                 let days = days ?? (permanent ? nil : keys.first { $0.name == name }?.days)
                 let request = KeyRequest(name: name, role: role, days: days)
                 var key: KeyAnswer = try await client.value("POST", "/v1/cluster/keys", body: request)
+                if renew, !keys.contains(where: { $0.name == name }) {
+                    note("warning: there was no key \(name) to renew, so this one is new")
+                }
                 if days == nil, !permanent, keys.contains(where: { $0.name == name && $0.expires != nil }) {
                     note("warning: unlike the old key, this one never expires; use --days to set an expiration")
                 }

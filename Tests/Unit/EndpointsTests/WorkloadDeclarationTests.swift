@@ -158,6 +158,12 @@ struct WorkloadDeclarationTests {
         }
     }
 
+    @Test func `an edit that deletes a group names the group's users`() async throws {
+        try await Site.with(network) { site in
+            #expect(await site.edit("delete", "security-group", "shop/web", [:]).text.contains("is still used by"))
+        }
+    }
+
     @Test func `settings from before declarations move into one`() async throws {
         try await Site.with(network) { site in
             try await Workload.all[2].restart(at: site)
@@ -179,6 +185,7 @@ struct WorkloadDeclarationTests {
             let (right, wrong) = (await diff(tenant), await diff(tenant.replacing("secret", with: "guess")))
             #expect(right.status == 200 && right.text == wrong.text)
             #expect(await diff(tenant.replacing("port: 80", with: "port: 81")).json["items"]?.items.count == 1)
+            #expect(await diff(tenant.replacing("10.0.0.9", with: "10.0.0.8")).json["items"]?.items.count == 1)
             #expect(await site.client(.viewer).apply(tenant).status == 403)
         }
     }

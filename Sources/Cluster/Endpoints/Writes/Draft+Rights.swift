@@ -16,7 +16,8 @@ extension Draft {
         try refuseExpensiveObjects(
             allowingJumps: isRollback || call.caller.tenant == nil && call.query["force"] == "true")
         guard let tenant = call.caller.tenant else {
-            for key in keys { try refuseHiddenSecret(key) }
+            // A viewer's preview has hidden the secrets itself, and writes nothing.
+            for key in keys where !call.isPreviewByViewer { try refuseHiddenSecret(key) }
             for key in keys where key.kind == KubernetesCluster.kind { try refuseAbandonedPods(key) }
             for key in keys where key.kind == Port.kind { try refuseUnbindingPod(key) }
             try refuseUselessTunnels()

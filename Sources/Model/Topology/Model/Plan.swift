@@ -87,8 +87,10 @@ package struct Plan: Sendable, Equatable {
         items = items.compactMap { item in
             guard item.action == .update else { return item }
             let change = ObjectChange(key: item.key, before: current[item.key], after: item.object).withoutSecrets
-            guard let before = change.before, let after = change.after, before != after else { return nil }
-            return Item(action: .update, key: item.key, object: after, changes: Plan.changes(before, after))
+            guard let before = change.before, let after = change.after, case let changes = Plan.changes(before, after),
+                !changes.isEmpty
+            else { return nil }
+            return Item(action: .update, key: item.key, object: after, changes: changes)
         }
     }
 

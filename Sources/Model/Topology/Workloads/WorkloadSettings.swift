@@ -87,7 +87,8 @@ extension WorkloadSettings: Record {
     package static let spelling = Spelling("WorkloadDeclaration")
     package static let fields: [Field] =
         [
-            Field("name", \.name, nameForm, "The workload's name, or a pattern with `*`").required().only(in: .api).identifyingItem(),
+            Field("name", \.name, nameForm, "The workload's name, or a pattern with `*`").required().only(in: .api)
+                .identifyingItem(),
             Field("address", \.addresses, .optional(.list(address)), "Fixed IP addresses. Not for patterns")
                 .usually("assigned automatically"),
         ] + WorkloadSetting.all.map(\.field)

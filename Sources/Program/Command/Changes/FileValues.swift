@@ -50,6 +50,11 @@ enum FileValues {
                 guard let name, IPAddress(entry.text) == nil, (try? Prefix(parsing: entry.text)) == nil else {
                     return [.string(entry.text)]
                 }
+                if entry.text.contains("-") {
+                    throw Complaint(
+                        "\(name):\(entry.line): \(entry.text.prefix(100)) is not a range",
+                        remedy: "write two addresses of one family, the lower one first")
+                }
                 let reading = Reading(.manifest)
                 if let network = reading.read(.addressOrNetwork, .string(entry.text), "", "the entry") {
                     return [.text(network)]
