@@ -207,7 +207,7 @@ extension PacketThread {
             }
             counters.simulated &+= 1
             resimulate(record.sample, isWide: record.isWide)
-            work += simulator.ruleSteps + 8 * simulator.verdict.outputs.count
+            work += simulator.lastRuleSteps + 8 * simulator.verdict.outputs.count
             if let query = waitedFor {
                 // The flow stays as it is until the neighbor answers or times out.
                 flows.retag(id, simulator.verdict.tags, own: simulator.verdict.connectionTags)

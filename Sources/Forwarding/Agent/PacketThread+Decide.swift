@@ -114,7 +114,7 @@ extension PacketThread {
         let decision = decision(for: packet.key)
         let begins = simulator.verdict.beginsConnection
         let isOfFlood = isOfFlood(at: port)
-        counters.lostCopies &+= UInt64(simulator.lostCopies)
+        counters.lostCopies &+= UInt64(simulator.lastLostCopies)
         if simulator.verdict.isCacheable, !begins, !isOfFlood, !isOpening(packet.key) { install(decision, thread) }
         if packet.key.ipFragment == FragmentKind.first || simulator.verdict.fragmentSize > 0,
             !simulator.verdict.isCacheable
@@ -208,7 +208,7 @@ extension PacketThread {
         counters.simulated &+= 1
         if !ruleDebts.isEmpty { limitRuleSteps(at: port) }
         defer {
-            if simulator.ruleSteps > AgentLimits.freeRuleSteps { chargeRuleSteps(at: port) }
+            if simulator.lastRuleSteps > AgentLimits.freeRuleSteps { chargeRuleSteps(at: port) }
             simulator.maxRuleSteps = SimulationLimits.ruleSteps
         }
         simulator.wantedLoan = nil

@@ -28,7 +28,7 @@ extension PacketThread {
         guard simulator.maxRuleSteps == SimulationLimits.ruleSteps else { return }
         let tenant = epoch.fabric.path(port).device.tenant
         ruleDebts[tenant] =
-            max(now, ruleDebts[tenant] ?? 0) + UInt64(simulator.ruleSteps) * 1_000_000_000
+            max(now, ruleDebts[tenant] ?? 0) + UInt64(simulator.lastRuleSteps) * 1_000_000_000
             / AgentLimits.ruleStepsPerSecond
     }
 

@@ -327,7 +327,7 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
         flows.put(
             &flow, sample: sample, now: now, isStanding: isStanding, tags: simulator.verdict.tags,
             own: simulator.verdict.connectionTags, drop: flow.actions.isEmpty ? simulator.verdict.drop : nil,
-            account: account, share: share, isExpensive: simulator.ruleSteps > AgentLimits.freeRuleSteps)
+            account: account, share: share, isExpensive: simulator.lastRuleSteps > AgentLimits.freeRuleSteps)
         if let tracking = simulator.verdict.tracking {
             // Flows for local pairs of ports would be too many to keep.
             let isShared = sample.trackingPass == nil || epoch.tunnelPorts.contains(PortNumber(sample.inPort))

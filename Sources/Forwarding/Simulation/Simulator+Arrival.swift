@@ -80,7 +80,7 @@ extension Simulator {
             }
             if isTracing { note("out", Int(out), "delivered on this host") }
             emit(.local(PortIndex(out)))
-            (key, headerIndex) = (savedKey, 0)
+            (key, current.headerIndex) = (savedKey, 0)
         }
         if verdict.outputs.isEmpty { verdict.drop = wanted == nil ? .nobodyElse : .nobodyJoined }
     }

@@ -18,7 +18,7 @@ extension Simulator {
         if source.isGroup || source == .zero { return drop(.badSource, at: index) }
         guard let vlan = classify(port, bridge) else { return drop(.vlanNotAllowed, at: index) }
         // A linked bridge whose native VLAN is the frame's tag treats the frame like an untagged one.
-        if uncheckedPort >= 0, vlan == port.vlan, bridge.isVLANAware, !passesDeferredGuard(packet) { return }
+        if current.uncheckedPort >= 0, vlan == port.vlan, bridge.isVLANAware, !passesDeferredGuard(packet) { return }
         let place = FilterContext(inPort: index, outPort: -1, device: bridge.tag)
         guard passes(bridge.inbound, place, at: index, packet) else { return }
 
@@ -98,7 +98,7 @@ extension Simulator {
     /// Whether a frame from outside is in a VLAN that its port carries. Other VLANs of a cable aren't the tenant's, so
     /// they must not reach its mirrors and services either.
     mutating func isInOwnVLAN(_ index: Int32, _ port: InPlace<PortRecord>) -> Bool {
-        guard index == ingressPort, !port.isRouter else { return true }
+        guard index == current.ingressPort, !port.isRouter else { return true }
         let bridge = bridgeRecords[Int(port.device)]
         depend(on: bridge.stationsTag)
         return classify(port, bridge) != nil
@@ -221,19 +221,20 @@ extension Simulator {
         _ packet: borrowing SimulatedPacket, to wanted: [Int32]? = nil, nobody: DropReason = .nobodyElse
     ) {
         depend(on: bridge.floodTag)
-        let wasFlooding = isFlooding
-        isFlooding = true
+        let wasFlooding = current.isFlooding
+        current.isFlooding = true
         let savedKey = key
         let savedWritten = written
-        let savedHeader = headerIndex
+        let savedHeader = current.headerIndex
         let before = verdict.outputs.count
         var isRelayed = false
         // Each copy has its own path and its own count of entered ports. `portsEnteredByAll` limits the work for all.
-        let entered = portsEntered
-        let through = traversedCount
+        let entered = current.portsEntered
+        let through = current.traversedCount
         // Other hosts deliver a flood without looking at it. If some of their ports must not get this frame, each of
         // the others gets a copy of its own.
-        let isSplit = egressChain >= 0 || bridge.floodSide != .machine && threatToHosts(at: bridge.floodSide) != nil
+        let isSplit =
+            current.egressChain >= 0 || bridge.floodSide != .machine && threatToHosts(at: bridge.floodSide) != nil
         let split = isSplit ? fabric.tables.portsOfBridge[Int(device)] : []
         for offset in 0..<(isSplit ? split.count : Int(bridge.floodPortCount)) {
             let out = isSplit ? split[offset] : fabric.floodPorts[Int(bridge.floodPortStart) + offset]
@@ -258,9 +259,9 @@ extension Simulator {
             guard setTag(for: port, vlan) else { continue }
             let place = FilterContext(inPort: ingress, outPort: out, device: bridge.tag)
             if passes(bridge.outbound, place, at: out, packet) { leave(out, from: ingress, packet) }
-            (key, written, headerIndex) = (savedKey, savedWritten, savedHeader)
-            portsEntered = entered
-            traversedCount = through
+            (key, written, current.headerIndex) = (savedKey, savedWritten, savedHeader)
+            current.portsEntered = entered
+            current.traversedCount = through
         }
         if bridge.floodHostCount > 0, !isSplit {
             // Between hosts the frame is tagged with its VLAN, whatever tag it came with.
@@ -280,10 +281,10 @@ extension Simulator {
                 last = entry.host
                 sendFlood(entry.host, bridge, device, packet)
             }
-            (key, written, headerIndex) = (savedKey, savedWritten, savedHeader)
+            (key, written, current.headerIndex) = (savedKey, savedWritten, savedHeader)
         }
         if verdict.outputs.count == before, !isRelayed { drop(nobody, at: ingress) }
-        isFlooding = wasFlooding
+        current.isFlooding = wasFlooding
     }
 
     private mutating func sendFlood(

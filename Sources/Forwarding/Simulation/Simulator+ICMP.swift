@@ -30,7 +30,7 @@ extension Simulator {
 
     /// Whether a router may fragment the packet (RFC 791 section 3.2): IPv4 without "don't fragment". Bridges never do that.
     mutating func mayFragment(_ packet: borrowing SimulatedPacket) -> Bool {
-        lastRouterPort >= 0 && !isFlooding && key.etherType == EtherType.ipv4 && !answersTooBig(packet)
+        current.lastRouterPort >= 0 && !current.isFlooding && key.etherType == EtherType.ipv4 && !answersTooBig(packet)
             && packet.bytes.byteCount > 0
     }
 
@@ -47,24 +47,24 @@ extension Simulator {
         v4: (type: UInt8, code: UInt8), v6: (type: UInt8, code: UInt8), rest: UInt32,
         _ packet: borrowing SimulatedPacket
     ) {
-        if lastRouterPort >= 0 {
-            return sendError(v4: v4, v6: v6, rest: rest, from: lastRouterPort, packet)
+        if current.lastRouterPort >= 0 {
+            return sendError(v4: v4, v6: v6, rest: rest, from: current.lastRouterPort, packet)
         }
         verdict.isCacheable = false
-        guard !isFlooding, deservesError(packet), ingressPort >= 0 else { return }
+        guard !current.isFlooding, deservesError(packet), current.ingressPort >= 0 else { return }
         let message = original.etherType == EtherType.ipv6 ? v6 : v4
         let frame = Frame.icmp(
             etherSource: original.etherDestination, etherDestination: original.etherSource,
             source: original.ipDestination, destination: original.ipSource, type: message.type, code: message.code,
             rest: rest, data: quote(packet, ttl: original.ipTTL))
         if isTracing {
-            note("icmp", Int(ingressPort), "type \(message.type) code \(message.code) to \(original.ipSource)")
+            note("icmp", Int(current.ingressPort), "type \(message.type) code \(message.code) to \(original.ipSource)")
         }
         sendBack(frame, .error)
     }
 
     /// Restores the header that the last router received.
-    private mutating func returnToLastRouter() { (key, queryID) = (arrivalKey, arrivalID) }
+    private mutating func returnToLastRouter() { (key, current.queryID) = (current.arrivalKey, current.arrivalID) }
 
     /// Sends a frame out of the port where the packet came in, with the packet's tag.
     private mutating func sendBack(_ frame: [UInt8], _ kind: GeneratedPacket.Kind) {
@@ -72,7 +72,7 @@ extension Simulator {
         verdict.packets.append(
             GeneratedPacket(
                 frame: original.hasVLAN && tag != 0 ? Frame.tagged(frame, vlan: tag) : frame,
-                port: PortIndex(ingressPort), kind: kind))
+                port: PortIndex(current.ingressPort), kind: kind))
     }
 
     /// Notifies the sender that a rule rejected its packet: with a reset for TCP, otherwise with "administratively prohibited".
@@ -87,10 +87,10 @@ extension Simulator {
             if isRouter { return prohibit(at: index, packet) }
             return sendErrorBack(v4: (ICMP.unreachable, 13), v6: (ICMPv6.unreachable, 1), rest: 0, packet)
         }
-        guard !isFlooding, deservesError(packet) else { return }
-        if isRouter || lastRouterPort >= 0 {
+        guard !current.isFlooding, deservesError(packet) else { return }
+        if isRouter || current.lastRouterPort >= 0 {
             returnToLastRouter()
-            let from = isRouter ? index : lastRouterPort
+            let from = isRouter ? index : current.lastRouterPort
             guard
                 let frame = resetFrame(
                     key, from: portRecords[Int(from)].mac, to: key.etherSource, packet)
@@ -98,10 +98,10 @@ extension Simulator {
             if isTracing { note("tcp", Int(from), "reset to \(key.ipSource)") }
             return answer(frame, from: from, isRouted: true)
         }
-        guard ingressPort >= 0,
+        guard current.ingressPort >= 0,
             let frame = resetFrame(original, from: original.etherDestination, to: original.etherSource, packet)
         else { return }
-        if isTracing { note("tcp", Int(ingressPort), "reset to \(original.ipSource)") }
+        if isTracing { note("tcp", Int(current.ingressPort), "reset to \(original.ipSource)") }
         sendBack(frame, .answer)
     }
 
@@ -115,7 +115,9 @@ extension Simulator {
         returnToLastRouter()
         let isV6 = key.etherType == EtherType.ipv6
         // "Packet too big" is the only error that may answer multicast (RFC 4443 section 2.4 e.3), which isn't routed here.
-        guard !isFlooding, deservesError(packet), let source = errorSource(index, isV6 ? .ipv6 : .ipv4) else { return }
+        guard !current.isFlooding, deservesError(packet), let source = errorSource(index, isV6 ? .ipv6 : .ipv4) else {
+            return
+        }
         let port = portRecords[Int(index)]
         let message = isV6 ? v6 : v4
         if isTracing {
@@ -168,7 +170,7 @@ extension Simulator {
         // The router received the packet with translated addresses and ports.
         let identity = EmbeddedPacket.Identity(
             source: key.ipSource, destination: key.ipDestination,
-            ports: hasPorts ? (key.sourcePort, key.destinationPort) : nil, queryID: queryID)
+            ports: hasPorts ? (key.sourcePort, key.destinationPort) : nil, queryID: current.queryID)
         bytes.withUnsafeMutableBytes { bytes in
             let embedded = EmbeddedPacket(bytes, from: 0, to: count)
             embedded.write(ttl: ttl)
@@ -183,14 +185,14 @@ extension Simulator {
         verdict.isCacheable = false
         if isTracing { note("router", router: portRecords[Int(index)].device, "\(destination) is a local address") }
         var destination = destination
-        if key.ipDestination != arrivalKey.ipDestination {
+        if key.ipDestination != current.arrivalKey.ipDestination {
             // Reply from the address that the packet was sent to.
             returnToLastRouter()
             destination = key.ipDestination
         }
         let port = portRecords[Int(index)]
         // At an uplink, translations come first: only ICMP that none of them takes is for the daemon.
-        if index == ingressPort, port.companion >= 0, !port.isDaemon,
+        if index == current.ingressPort, port.companion >= 0, !port.isDaemon,
             key.etherType == EtherType.ipv6 ? key.ipProtocol == IPProtocol.icmpv6 : key.ipProtocol == IPProtocol.icmp,
             fabric.owns(port, destination)
         {

@@ -13,7 +13,7 @@ extension Simulator {
     /// Records the next hop that a packet from outside came from. `port` is where the packet entered the router.
     mutating func noteNextHop(_ port: Int32, root: Int32, _ router: InPlace<RouterRecord>) {
         // Entries own the outbound connections whose replies come in by an edge.
-        if assumed?.role == .reply, assumed?.isUnconfirmed == true || port == ingressPort { return }
+        if assumed?.role == .reply, assumed?.isUnconfirmed == true || port == current.ingressPort { return }
         let source = key.ipSource
         let match = fabric.routing.lookup(source, root: root)
         let routes = fabric.routing.indices(of: match)
@@ -26,7 +26,7 @@ extension Simulator {
         // Such as a pool member's reply before NAT, whose source only the default routes cover.
         guard routes.contains(where: { fabric.routing.routes[$0].port == port }) else { return }
         // The server's entry names the port, which is as good. A path without other state gets no entries, and comes here again.
-        if routes.count > 1, assumed != nil, assumed?.role != .reply, port == ingressPort,
+        if routes.count > 1, assumed != nil, assumed?.role != .reply, port == current.ingressPort,
             soleRoute(by: port, among: routes) != nil
         {
             return readAssumption()
@@ -64,7 +64,7 @@ extension Simulator {
             let gateway = fabric.routing.routes[hop].gateway
             if port.attachment == .peer, !portRecords[Int(port.peer)].isRouter {
                 let place = whereabouts(gateway, port, portRecords[Int(port.peer)])
-                if place >= 0, place != ingressPort { continue }
+                if place >= 0, place != current.ingressPort { continue }
             }
             _ = resolve(gateway, behind: index)
         }

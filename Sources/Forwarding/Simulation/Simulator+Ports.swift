@@ -36,21 +36,23 @@ extension Simulator {
         let port = portRecords[Int(index)]
         depend(on: port.tag)
         // 1. Admission
-        portsEntered += 1
-        portsEnteredByAll += 1
-        guard portsEntered <= SimulationLimits.portsEntered, portsEnteredByAll <= SimulationLimits.portsEnteredByAll
+        current.portsEntered += 1
+        current.portsEnteredByAll += 1
+        guard current.portsEntered <= SimulationLimits.portsEntered,
+            current.portsEnteredByAll <= SimulationLimits.portsEnteredByAll
         else { return drop(.loop, at: index) }
         guard port.isEnabled else { return drop(.portDisabled, at: index) }
         if port.isDaemon { return sendForDaemon(index, port) }
-        if port.isInSegment, index == ingressPort, isTurnedAway(index, port) { return }
+        if port.isInSegment, index == current.ingressPort, isTurnedAway(index, port) { return }
         let device = port.isRouter ? routerRecords[Int(port.device)].tag : bridgeRecords[Int(port.device)].tag
-        traversed[traversedCount] = device.bits
-        traversedCount += 1
-        if port.isRouter { (arrivalKey, arrivalID) = (key, queryID) }
+        traversed[current.traversedCount] = device.bits
+        current.traversedCount += 1
+        if port.isRouter { (current.arrivalKey, current.arrivalID) = (key, current.queryID) }
         // Even a packet that is dropped here depends on the bridge: the bridge's DHCP answers ahead of the port's filters.
         if !port.isRouter { depend(on: device) }
         // 2. Return from a service
-        let isBack = port.isServicePort && index == ingressPort && fabric.tables.serviceChains.returns[index] != nil
+        let isBack =
+            port.isServicePort && index == current.ingressPort && fabric.tables.serviceChains.returns[index] != nil
         if isBack {
             if !fabric.tables.mirrors.isEmpty { mirrorArrival(index, port, isDetour: true) }
             if returnFromService(index, packet) { return }
@@ -66,12 +68,12 @@ extension Simulator {
             if !fabric.tables.mirrors.isEmpty { mirrorArrival(index, port) }
         }
         // 5. Responders and daemon
-        if !fabric.tables.responders.isEmpty, !port.isRouter, index == ingressPort,
+        if !fabric.tables.responders.isEmpty, !port.isRouter, index == current.ingressPort,
             respond(index, port, packet)
         {
             return
         }
-        if port.companion >= 0, index == ingressPort, reachesDaemon(index, port) { return }
+        if port.companion >= 0, index == current.ingressPort, reachesDaemon(index, port) { return }
         // 6. Mark
         if port.dscp < 64 { mark(port.dscp, index) }
         // 7. Services
@@ -89,7 +91,7 @@ extension Simulator {
             guard passes(port.sentChain, place, at: index, packet) else { return }
         }
         guard passes(port.inbound, place, at: index, packet) else { return }
-        if port.egress >= 0, isRequest(place) { egressChain = port.egress }
+        if port.egress >= 0, isRequest(place) { current.egressChain = port.egress }
         // 9. Device
         if port.isRouter {
             routerInput(index, port, packet)
@@ -111,23 +113,25 @@ extension Simulator {
             return drop(.serviceUnknown, at: index)
         }
         // B. Chains
-        if egressChain >= 0 || port.egress >= 0, !passesEgress(index, from: from, packet) { return }
-        if port.outbound >= 0, !isFromBridge {
+        if current.egressChain >= 0 || port.egress >= 0, !passesEgress(index, from: from, packet) { return }
+        if port.outbound >= 0, !current.isFromBridge {
             let device = port.isRouter ? routerRecords[Int(port.device)].tag : bridgeRecords[Int(port.device)].tag
             let place = FilterContext(inPort: from, outPort: index, device: device)
             guard passes(port.outbound, place, at: index, packet) else { return }
         }
         // C. Security groups
-        if port.receivedChain >= 0, !isFromBridge {
+        if port.receivedChain >= 0, !current.isFromBridge {
             let place = FilterContext(inPort: from, outPort: index, device: bridgeRecords[Int(port.device)].tag)
             noteGroups(port)
             guard passes(port.receivedChain, place, at: index, packet) else { return noteBlocked() }
         }
-        if unvouched != 0 { vouch(by: port) }
+        if current.unvouched != 0 { vouch(by: port) }
         // D. Mirrors
         if !fabric.tables.mirrors.isEmpty, port.attachment != .none { mirrorDeparture(index, from: from, port) }
         // E. Services
-        if port.hasServiceChain, !isFromBridge, redirectToService(index, port, isSent: false, from: from, packet) {
+        if port.hasServiceChain, !current.isFromBridge,
+            redirectToService(index, port, isSent: false, from: from, packet)
+        {
             return
         }
         leaveBehindServices(index, port, packet)
@@ -140,10 +144,10 @@ extension Simulator {
         if case let limit = port.mtu > 0 ? port.mtu : interfaceMTU(of: port), limit > 0 {
             let mtu = limit - tagLength
             if length > Int(mtu) {
-                if !isFlooding, answersTooBig(packet) { return tooBig(mtu: Int(mtu), at: index, packet) }
+                if !current.isFlooding, answersTooBig(packet) { return tooBig(mtu: Int(mtu), at: index, packet) }
                 guard mayFragment(packet) else { return drop(.tooBig, at: index) }
                 fragment(to: mtu, at: index)
-            } else if !isFlooding {
+            } else if !current.isFlooding {
                 verdict.lengthLimit = verdict.lengthLimit == 0 ? mtu : min(verdict.lengthLimit, mtu)
             }
         }
@@ -165,7 +169,9 @@ extension Simulator {
     /// the overlay's MTU themselves.
     @inline(__always)
     private mutating func interfaceMTU(of port: InPlace<PortRecord>) -> Int32 {
-        guard senderSide == .outside, lastRouterPort >= 0, port.attachment == .local, !isFlooding else { return 0 }
+        guard current.senderSide == .outside, current.lastRouterPort >= 0, port.attachment == .local,
+            !current.isFlooding
+        else { return 0 }
         return interfaceMTUs[port.tag] ?? 0
     }
 
@@ -189,12 +195,12 @@ extension Simulator {
     @inline(never)
     private mutating func passesEgress(_ index: Int32, from: Int32, _ packet: borrowing SimulatedPacket) -> Bool {
         let port = portRecords[Int(index)]
-        if port.attachment == .peer || isFromBridge { return true }
+        if port.attachment == .peer || current.isFromBridge { return true }
         let device = port.isRouter ? routerRecords[Int(port.device)].tag : bridgeRecords[Int(port.device)].tag
         let place = FilterContext(inPort: from, outPort: index, device: device)
         // The receiver's own egress chain has to recognize its replies.
         if port.egress >= 0 { _ = isRequest(place) }
-        return passes(egressChain, place, at: ingressPort, packet)
+        return passes(current.egressChain, place, at: current.ingressPort, packet)
     }
 
     /// Notes that the verdict depends on all security groups of a port.
@@ -214,7 +220,7 @@ extension Simulator {
         depend(on: record.tag)
         guard record.isReachable else { return drop(.noTunnel, at: port) }
         let mtu = record.mtu - tagLength
-        if !isFlooding {
+        if !current.isFlooding {
             if length > Int(mtu), answersTooBig(packet) { return tooBig(mtu: Int(mtu), at: port, packet) }
             verdict.lengthLimit = verdict.lengthLimit == 0 ? mtu : min(verdict.lengthLimit, mtu)
         }

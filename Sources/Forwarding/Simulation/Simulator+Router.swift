@@ -113,7 +113,9 @@ extension Simulator {
     private mutating func isCheck(from port: InPlace<PortRecord>) -> Bool {
         if port.isMonitor { return true }
         // Without translation in this router, the match belongs to another router or packet.
-        guard translating.view >= 0, let match = translating.match, match.side == .reply else { return false }
+        guard current.translating.view >= 0, let match = current.translating.match, match.side == .reply else {
+            return false
+        }
         return Port.monitorSources.contains { $0.address == match.original.source }
     }
 
@@ -125,7 +127,7 @@ extension Simulator {
     ) {
         if port.checksSources, !acceptsSource(index, port, router) { return drop(.foreignSource, at: index) }
         let place = FilterContext(inPort: index, outPort: -1, device: router.tag)
-        translating.view = router.translation
+        current.translating.view = router.translation
         guard router.translation < 0 || translateDestination(place, packet) else { return }
         var destination = destination
         if router.translation >= 0, let view = fabric.tables.policy.translations[Int(router.translation)] {
@@ -138,7 +140,7 @@ extension Simulator {
         // Filters decide which clients reach a member, but must not stop health checks.
         guard isCheck(from: port) || passes(router.inbound, place, at: index, packet) else { return }
         depend(on: router.routesTag)
-        sharingRouter = router.hopPort == RouterRecord.noHops ? nil : router.tag
+        current.sharingRouter = router.hopPort == RouterRecord.noHops ? nil : router.tag
         if router.hopPort == index || router.hopPort == RouterRecord.manyHopPorts {
             noteNextHop(index, root: root, router)
             if verdict.wait != nil { return }
@@ -153,11 +155,11 @@ extension Simulator {
             on:
                 bits < Tag.routeBits(destination.family)
                 ? .wideRoutes(router: router.tag) : .routes(router: router.tag, near: destination))
-        skippedRoutes = 0
+        current.skippedRoutes = 0
         var chosen = choose(staticMatch, learned, destination, root: root, router)
-        if chosen == nil, skippedRoutes > 0 {
+        if chosen == nil, current.skippedRoutes > 0 {
             // No other route is left, so use those whose hosts don't answer.
-            skippedRoutes = -1
+            current.skippedRoutes = -1
             chosen = choose(staticMatch, learned, destination, root: root, router)
         }
         guard let (record, prefixLength) = chosen else {
@@ -214,7 +216,7 @@ extension Simulator {
         let port = portRecords[Int(index)]
         guard port.isRouter else { return nil }
         let router = routerRecords[Int(port.device)]
-        skippedRoutes = 0
+        current.skippedRoutes = 0
         let root = destination.family == .ipv6 ? router.root6 : router.root4
         let staticMatch = fabric.routing.lookup(destination, root: root)
         let learned = LearnedLookup(fabric, router.tag, destination)
@@ -248,8 +250,10 @@ extension Simulator {
         if router.translation >= 0 {
             guard translateSource(place, toward: next, packet) else { return }
             // Behind a tenant's own SNAT, rules see its result, as for any other client.
-            if let client = published, !client.isReply, key.ipSource != client.address, !Transit.isEntry(key.ipSource) {
-                published = nil
+            if let client = current.published, !client.isReply, key.ipSource != client.address,
+                !Transit.isEntry(key.ipSource)
+            {
+                current.published = nil
             }
         }
         if isDirect { verdict.mask.includeDestination(prefix: destination.family.width) }
@@ -259,13 +263,13 @@ extension Simulator {
             // Host unreachable for the destination itself, network unreachable for a gateway (RFC 1812 section 5.2.7.1).
             return unreachable(v4Code: isDirect ? 1 : 0, v6Code: 3, at: index, packet)
         }
-        lastRouterPort = index
+        current.lastRouterPort = index
         assumed?.lastHop = route.port
         key.ipTTL = ttl - 1
         written.include(.ipTTL)
         setMACs(from: route.port, to: mac)
         if router.translation >= 0, portRecords[Int(route.port)].isOutside {
-            if translating.externalReply != nil {
+            if current.translating.externalReply != nil {
                 vouchForReply()
             } else if assumed?.role != .reply, isExternalReply(at: PortIndex(route.port)) {
                 // The reply to such egress would pass for an external client's request.
@@ -353,7 +357,7 @@ extension Simulator {
     /// Whether packets sent by a route are likely to arrive. A route by a port of another host is skipped while that host doesn't
     /// answer, as if the port were unplugged.
     mutating func isAlive(_ route: RouteRecord) -> Bool {
-        guard skippedRoutes >= 0, route.port >= 0, portRecords[Int(route.port)].attachment == .remote else {
+        guard current.skippedRoutes >= 0, route.port >= 0, portRecords[Int(route.port)].attachment == .remote else {
             return true
         }
         // Only the host that has the NAT entry of a published port can send its replies, so there is no alternative route.
@@ -367,7 +371,7 @@ extension Simulator {
         let path = Tag.path(host: host)
         if lastTag != path { depend(on: path) }
         if state.canReach(host) { return true }
-        skippedRoutes += 1
+        current.skippedRoutes += 1
         return false
     }
 
@@ -378,7 +382,8 @@ extension Simulator {
     private mutating func share(_ first: Int, _ range: Range<Int>, isNear: Bool) -> Int {
         if let back = routeToEdge(among: first..<range.upperBound) { return back }
         let spread = spreadHash(among: first..<range.upperBound)
-        if spread == nil, let sharingRouter, let noted = notedNextHop(first..<range.upperBound, router: sharingRouter),
+        if spread == nil, let sharingRouter = current.sharingRouter,
+            let noted = notedNextHop(first..<range.upperBound, router: sharingRouter),
             isAlive(fabric.routing.routes[noted])
         {
             return noted

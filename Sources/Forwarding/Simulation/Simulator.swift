@@ -80,9 +80,9 @@ package struct Simulator: ~Copyable {
     /// Lower while the sender's tenant has used up its share.
     package var maxRuleSteps = SimulationLimits.ruleSteps
     /// The steps that the last simulation took.
-    package internal(set) var ruleSteps = 0
+    package var lastRuleSteps: Int { mutating get { current.ruleSteps } }
     /// Copies that mirrors didn't get in the last simulation, because the packet had too many.
-    package internal(set) var lostCopies = 0
+    package var lastLostCopies: Int { mutating get { current.lostCopies } }
 
     let fabric: Fabric
     let portRecords: PagedRecordTable<PortRecord>
@@ -93,77 +93,27 @@ package struct Simulator: ~Copyable {
     /// The MTUs of the interfaces that this host's ports are bound to.
     let interfaceMTUs: [Tag: Int32]
 
-    // State of the current packet. `key` is its header with all changes so far.
+    // The current packet. `key` is its header with all changes so far.
     var original = FlowKey()
     var key = FlowKey()
     var written = FlowMask()
-    var headerIndex: Int32 = 0
     var layout = PacketLayout()
     var length = 0
-    /// Ports entered by this copy of the packet, and by all copies.
-    var portsEntered = 0
-    var portsEnteredByAll = 0
-    /// The port by which the packet entered the last router that forwarded it; -1: none did. Errors further on are sent from
-    /// there.
-    var lastRouterPort: Int32 = -1
-    /// The exterior port where the packet came in; -1: a device made the packet.
-    var ingressPort: Int32 = -1
-    /// The side of the port where the packet came in. A service that returns the packet doesn't change it.
-    var senderSide = PortSide.unknown
-    /// The port whose guard left the packet's addresses unchecked because of its VLAN tag; -1: none.
-    var uncheckedPort: Int32 = -1
-    /// The sender's egress chain, if the packet is a request.
-    var egressChain: Int32 = -1
-    /// Connections that aren't stored, one bit for each of ``Verdict/connections``: see `Simulator+Vouching.swift`.
-    var unvouched: UInt64 = 0
-    /// Those of them that are stored after all if the packet reaches a port with their destination.
-    var vouchable: UInt64 = 0
-    /// Connection of the packet that is quoted, if this one is an ICMP error.
-    var quoted: ConnectionTuple?
-    /// The pool member that was chosen for the packet.
-    var chosenMember: BalanceChoice?
-    /// The current router, if it has routes of equal cost whose next hops may be stateful.
-    var sharingRouter: Tag?
-    /// Whether the packet is a later IPv6 fragment. Its flow key lacks the protocol, so a verdict that read the protocol can't
-    /// become a flow.
-    var hidesProtocol = false
-    /// Number of routes that were skipped because their host doesn't answer; -1: such routes are used, because no others are
-    /// left.
-    var skippedRoutes = 0
-    /// Identifier of the ICMP query, or of the one that an ICMP error quotes.
-    var queryID: UInt16?
-    /// Progress of the translation in the current router.
-    var translating = TranslationProgress()
-    /// Header and ICMP identifier as the last router received them. Errors quote these, and replies use them.
-    var arrivalKey = FlowKey()
-    var arrivalID: UInt16?
-    /// Connections of the packet that this one replies to, if a device made this one.
-    var answered: [ConnectionUse] = []
+    var current = PacketState()
     /// Tags that aren't in ``Verdict/tags`` yet. A packet through three routers has thirty, and appending one to an array costs
     /// ten times as much as a write.
     private let tags: UnsafeMutablePointer<Tag>
-    private var tagCount = 0
     private static let tagRoom = 128
     /// Tags of the devices that the packet has passed, for rules that match these.
     let traversed: UnsafeMutablePointer<UInt64>
-    var traversedCount = 0
-    /// Mirrors that recorded the packet before it went through a service, so that none records it twice.
-    var recorded: [Int32] = []
     /// Bitmaps of the chains that are being evaluated, as a stack.
     let scratch: UnsafeMutablePointer<UInt64>
-    var scratchTop = 0
-    /// Whether the packet is sent by a bridge itself to a machine.
-    var isFromBridge = false
-    /// Whether several copies of the packet are being sent. None of them may then cause an ICMP error.
-    var isFlooding = false
     /// See `Simulator+Tracking.swift`.
     var assumed: Assumption?
     /// Whether a trace has to choose among equal routes as the fast path does.
     var tracesSpreadRoute = false
     /// See `Simulator+BorrowedRows.swift`.
     var borrowed: [PathRow] = []
-    /// See `Simulator+Published.swift`.
-    var published: PublishedClient?
 
     package init(
         fabric: Fabric, state: any FlowStateView, scope: TrackingScope = TrackingScope(),
@@ -190,7 +140,7 @@ package struct Simulator: ~Copyable {
     }
 
     /// The port where the packet entered the virtual network; `nil`: a device made the packet.
-    package var ingress: PortIndex? { ingressPort < 0 ? nil : PortIndex(ingressPort) }
+    package var ingress: PortIndex? { current.ingressPort < 0 ? nil : PortIndex(current.ingressPort) }
 
     /// Simulates a packet that came in at an exterior port of this host.
     package mutating func simulate(_ packet: borrowing SimulatedPacket, at port: PortIndex) {
@@ -203,8 +153,8 @@ package struct Simulator: ~Copyable {
     @inline(__always)
     mutating func walk(_ packet: borrowing SimulatedPacket, at port: PortIndex) {
         begin(packet)
-        ingressPort = port.value
-        senderSide = portRecords[Int(port.value)].side
+        current.ingressPort = port.value
+        current.senderSide = portRecords[Int(port.value)].side
         verdict.mask.include(.inPort)
         verdict.mask.include(.etherType)
         if isTracing { note("in", Int(port.value), "on host \(fabric.localHost)") }
@@ -226,10 +176,8 @@ package struct Simulator: ~Copyable {
         borrowed = rows
         defer { returnBorrowedRows() }
         begin(packet)
-        senderSide = .unknown
-        answered = answers
-        self.isFromBridge = isFromBridge
-        defer { self.isFromBridge = false }
+        current.answered = answers
+        current.isFromBridge = isFromBridge
         verdict.isCacheable = false
         if isRouted {
             originate(port.value, packet)
@@ -268,53 +216,33 @@ package struct Simulator: ~Copyable {
         original = packet.key
         key = packet.key
         written = FlowMask()
-        headerIndex = 0
         layout = packet.layout
         length = packet.length
-        portsEntered = 0
-        portsEnteredByAll = 0
-        (ruleSteps, lostCopies) = (0, 0)
-        quoted = nil
-        published = nil
-        chosenMember = nil
-        queryID = nil
-        translating.view = -1
-        if !answered.isEmpty { answered = [] }
+        current = PacketState()
         if key.ipProtocol == IPProtocol.icmp || key.ipProtocol == IPProtocol.icmpv6,
             key.ipFragment != FragmentKind.later
         {
             readQuery(packet)
         }
-        hidesProtocol = false
-        sharingRouter = nil
         if key.ipProtocol == IPProtocol.fragment, key.ipFragment == FragmentKind.later { readFragmentProtocol(packet) }
-        tagCount = 0
-        traversedCount = 0
-        if !recorded.isEmpty { recorded.removeAll() }
-        lastRouterPort = -1
-        ingressPort = -1
-        uncheckedPort = -1
-        egressChain = -1
-        unvouched = 0
-        isFlooding = false
     }
 
     /// Notes a dependency of the verdict: when what the tag names changes, the flow is decided again.
     @inline(__always)
     mutating func depend(on tag: Tag) {
-        if tagCount == Self.tagRoom { moveTags() }
-        tags[tagCount] = tag
-        tagCount += 1
+        if current.tagCount == Self.tagRoom { moveTags() }
+        tags[current.tagCount] = tag
+        current.tagCount += 1
     }
 
     /// The tag that was noted last; `nil`: not available.
     var lastTag: Tag? {
-        @inline(__always) mutating get { tagCount > 0 ? tags[tagCount - 1] : nil }
+        @inline(__always) mutating get { current.tagCount > 0 ? tags[current.tagCount - 1] : nil }
     }
 
     private mutating func moveTags() {
-        verdict.tags.append(contentsOf: UnsafeBufferPointer(start: tags, count: tagCount))
-        tagCount = 0
+        verdict.tags.append(contentsOf: UnsafeBufferPointer(start: tags, count: current.tagCount))
+        current.tagCount = 0
     }
 
     /// A verdict with more tags than this likely has duplicates.
@@ -323,9 +251,9 @@ package struct Simulator: ~Copyable {
 
     mutating func finish() {
         // No flow, and no list of rules: both would be as large as the work was.
-        if ruleSteps > maxRuleSteps { return giveUp() }
+        if current.ruleSteps > maxRuleSteps { return giveUp() }
         moveTags()
-        if hidesProtocol, verdict.mask.includes(.ipProtocol) { verdict.isCacheable = false }
+        if current.hidesProtocol, verdict.mask.includes(.ipProtocol) { verdict.isCacheable = false }
         // Remove the duplicates that decisions about many ports have.
         if verdict.tags.count > Simulator.manyTags { verdict.tags = Array(Set(verdict.tags)) }
         if !verdict.outputs.isEmpty {
@@ -333,7 +261,7 @@ package struct Simulator: ~Copyable {
         } else if verdict.drop == nil, verdict.wait == nil {
             verdict.drop = .consumed
         }
-        if var refused = chosenMember, verdict.drop == .filtered || verdict.drop == .filterRejected {
+        if var refused = current.chosenMember, verdict.drop == .filtered || verdict.drop == .filterRejected {
             // Otherwise a member that rules keep the client from would have the turn for ever.
             refused.seconds = 0
             verdict.learned.append(.balance(refused))
@@ -346,7 +274,7 @@ package struct Simulator: ~Copyable {
         // A dropped packet begins no connection, and keeps none alive.
         let goesOn = verdict.wait == nil && (verdict.drop == nil || verdict.drop == .consumed)
         if goesOn {
-            if unvouched != 0 { forgetUnvouched() }
+            if current.unvouched != 0 { forgetUnvouched() }
             for use in verdict.connections {
                 verdict.learned.append(.connection(use.tuple, zone: use.zone, flags: original.tcpFlags))
             }
@@ -355,8 +283,8 @@ package struct Simulator: ~Copyable {
             }
         } else {
             // A blocked connection with a forged source would let the forger's own packets in.
-            unvouched &= ~vouchable
-            if unvouched != 0 { forgetUnvouched() }
+            current.unvouched &= ~current.vouchable
+            if current.unvouched != 0 { forgetUnvouched() }
             verdict.connections.removeAll { !$0.isBlocked }
             for use in verdict.connections {
                 let flags = UInt16(ConnectionFlags.blocked)
@@ -389,7 +317,7 @@ package struct Simulator: ~Copyable {
 
     /// Index of the current header in the verdict, which gets a copy if it has none yet.
     mutating func headerNow() -> Int32 {
-        if headerIndex < 0 {
+        if current.headerIndex < 0 {
             let index = verdict.headerCount
             if index == verdict.headerSlots.count {
                 verdict.headerSlots.append(Verdict.Header(key: key, written: written))
@@ -398,14 +326,14 @@ package struct Simulator: ~Copyable {
                 verdict.headerSlots[index].written = written
             }
             verdict.headerCount += 1
-            headerIndex = Int32(index)
+            current.headerIndex = Int32(index)
         }
-        return headerIndex
+        return current.headerIndex
     }
 
     /// Has to be called after each change of `key`, so that the next output gets a header of its own.
     @inline(__always)
-    mutating func headerChanged() { headerIndex = -1 }
+    mutating func headerChanged() { current.headerIndex = -1 }
 
     mutating func drop(_ reason: DropReason, at port: Int32) {
         if verdict.drop == nil || verdict.drop == .consumed {

@@ -91,7 +91,7 @@ struct BoundedWorkTests {
         next.ports[sender.path]?.filters.inbound = "c0"
         let scene = scene(next, frames: 20)
         #expect(scene.thread.counts.drops == [.tooManyRules: 20])
-        let steps = scene.thread.simulator.ruleSteps
+        let steps = scene.thread.simulator.lastRuleSteps
         #expect(steps < AgentLimits.freeRuleSteps + 100)
         scene.thread.simulator.isTracing = true
         var key = FlowKey()

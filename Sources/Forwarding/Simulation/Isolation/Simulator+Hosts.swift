@@ -57,7 +57,7 @@ extension Simulator {
     /// Whether a port of this side is further outside than whoever chose the packet's source.
     private mutating func movesOutward(to side: PortSide) -> Bool {
         // A translated source is the tenant's choice, wherever the packet came from.
-        let sender = isSourceTranslated ? min(senderSide, .unknown) : senderSide
+        let sender = isSourceTranslated ? min(current.senderSide, .unknown) : current.senderSide
         return side > max(sender, .declared)
     }
 

@@ -14,11 +14,11 @@ extension Simulator {
         // Routers make their own neighbor advertisements, and send them from the address that they advertise.
         if owner(of: key.ipSource, beyond: index, port) != .another { return true }
         verdict.mask.includeSource(prefix: key.ipSource.family.width)
-        guard ingressPort >= 0 else { return false }
+        guard current.ingressPort >= 0 else { return false }
         // The packet only returns: to the bridge that it came from, or to the tenant whose machine sent it.
-        if lastRouterPort == index, key.ipSource == arrivalKey.ipSource { return true }
+        if current.lastRouterPort == index, key.ipSource == current.arrivalKey.ipSource { return true }
         let tenant = portRecords[Int(port.peer)].tenant
-        return !isSourceTranslated && tenant != port.tenant && portRecords[Int(ingressPort)].tenant == tenant
+        return !isSourceTranslated && tenant != port.tenant && portRecords[Int(current.ingressPort)].tenant == tenant
     }
 
     /// The owner of an address on the bridge that a router's port is linked to.

@@ -23,19 +23,19 @@ extension Simulator {
         let bit: UInt64 = 1 << UInt64(verdict.connections.count - 1)
         depend(on: bridgeRecords[Int(bridge)].stationsTag)
         if isForged(tuple.source, on: bridge) {
-            unvouched |= bit
-            vouchable &= ~bit
+            current.unvouched |= bit
+            current.vouchable &= ~bit
         } else if isGuarded(tuple.destination, on: bridge) {
-            unvouched |= bit
-            vouchable |= bit
+            current.unvouched |= bit
+            current.vouchable |= bit
         }
     }
 
     /// Whether the packet's sender is in the same network as the guarded port that has its source. Senders in other
     /// networks may be routers.
     private mutating func isForged(_ source: IPAddress, on bridge: Int32) -> Bool {
-        guard ingressPort >= 0 else { return false }
-        let sender = portRecords[Int(ingressPort)]
+        guard current.ingressPort >= 0 else { return false }
+        let sender = portRecords[Int(current.ingressPort)]
         guard !sender.isRouter, sender.device == bridge, !mayUse(source, sender) else { return false }
         if sender.vlanKind == .trunk {
             verdict.mask.include(.vlan)
@@ -52,16 +52,17 @@ extension Simulator {
     mutating func vouch(by port: InPlace<PortRecord>) {
         guard !port.isRouter else { return }
         let zone = bridgeRecords[Int(port.device)].tag
-        for index in verdict.connections.indices where (unvouched & vouchable) >> UInt64(index) & 1 == 1 {
+        for index in verdict.connections.indices where (current.unvouched & current.vouchable) >> UInt64(index) & 1 == 1
+        {
             let use = verdict.connections[index]
-            if use.zone == zone, mayUse(use.tuple.destination, port) { unvouched &= ~(1 << UInt64(index)) }
+            if use.zone == zone, mayUse(use.tuple.destination, port) { current.unvouched &= ~(1 << UInt64(index)) }
         }
     }
 
     /// Removes the connections that no port vouched for. The packet itself goes on.
     @inline(never)
     mutating func forgetUnvouched() {
-        for index in verdict.connections.indices.reversed() where unvouched >> UInt64(index) & 1 == 1 {
+        for index in verdict.connections.indices.reversed() where current.unvouched >> UInt64(index) & 1 == 1 {
             verdict.connections.remove(at: index)
         }
     }

@@ -52,7 +52,7 @@ extension Simulator {
             return .establishedReturn
         }
         // A device's reply to a packet, such as a reset, belongs to that packet's connection.
-        for use in answered where use.zone == place.device && use.tuple.reversed == tuple {
+        for use in current.answered where use.zone == place.device && use.tuple.reversed == tuple {
             return use.isReturn ? .established : .establishedReturn
         }
         verdict.connectionTags.append(.connection(tuple, zone: place.device))
@@ -92,8 +92,9 @@ extension Simulator {
     /// Keeps the connections of a datagram that the receiver's security groups drop, if the sender is in such groups too: see
     /// ``ConnectionUse/isBlocked``. Other senders need no such state, and scans from outside must not fill the table.
     mutating func noteBlocked() {
-        guard key.ipProtocol == IPProtocol.udp, ingressPort >= 0, portRecords[Int(ingressPort)].sentChain >= 0,
-            !isFlooding
+        guard key.ipProtocol == IPProtocol.udp, current.ingressPort >= 0,
+            portRecords[Int(current.ingressPort)].sentChain >= 0,
+            !current.isFlooding
         else { return }
         for index in verdict.connections.indices where verdict.connections[index].isNew {
             verdict.connections[index].isBlocked = true
@@ -127,14 +128,14 @@ extension Simulator {
     /// Classifies an ICMP error: it belongs to the connection of the packet that it quotes, in the opposite direction.
     private mutating func errorClass(_ place: FilterContext) -> ConnectionClass {
         verdict.isCacheable = false
-        guard let packet = quoted else { return .invalid }
-        for use in answered where use.zone == place.device && use.tuple == packet {
+        guard let packet = current.quoted else { return .invalid }
+        for use in current.answered where use.zone == place.device && use.tuple == packet {
             return use.isReturn ? .related : .relatedReturn
         }
         // Otherwise a workload could quote a connection of its own to reach anybody. A router is in the midst of translating both.
         let isAtRouter = portRecords[Int(max(place.inPort, place.outPort))].isRouter
         guard isAtRouter || key.ipDestination == packet.source else { return .invalid }
-        let atServer = isAtRouter && translating.view >= 0 ? translating.quoteAtServer : nil
+        let atServer = isAtRouter && current.translating.view >= 0 ? current.translating.quoteAtServer : nil
         guard
             let match = knownConnection(packet, zone: place.device, flags: 0)
                 ?? atServer.flatMap({ knownConnection($0, zone: place.device, flags: 0) })
@@ -158,14 +159,14 @@ extension Simulator {
         let isV6 = key.etherType == EtherType.ipv6
         let type = UInt8(truncatingIfNeeded: key.sourcePort)
         if Self.isError(type, isV6) {
-            if let found = Self.quotedTuple(packet, isV6) { (quoted, queryID) = found }
+            if let found = Self.quotedTuple(packet, isV6) { (current.quoted, current.queryID) = found }
             return
         }
         let at = Int(packet.layout.transport) + 4
         guard packet.layout.transport != 0, packet.bytes.byteCount >= at + 2, Self.queryPorts(type, isV6) != nil else {
             return
         }
-        queryID =
+        current.queryID =
             UInt16(packet.bytes.unsafeLoad(fromByteOffset: at, as: UInt8.self)) << 8
             | UInt16(packet.bytes.unsafeLoad(fromByteOffset: at + 1, as: UInt8.self))
     }

@@ -21,7 +21,7 @@ extension Simulator {
     /// Adds the denial to the trace line of the drop. A flooded copy has none, because it may be meant for another port.
     @inline(never)
     mutating func noteDenial(by chain: Int32, at port: Int32) {
-        guard !isFlooding, key.etherType == EtherType.ipv4 || key.etherType == EtherType.ipv6,
+        guard !current.isFlooding, key.etherType == EtherType.ipv4 || key.etherType == EtherType.ipv6,
             let last = verdict.rules.last, let rule = fabric.name(of: last)
         else { return }
         var denial = Denial(filter: .chain, rule: rule, tuple: key.tuple)
@@ -29,7 +29,7 @@ extension Simulator {
             denial.filter = .securityGroups(
                 of: fabric.portPaths[Int(port)], isIngress: chain == portRecords[Int(port)].receivedChain)
         }
-        if let published, !published.isReply { denial.tuple.source = published.address }
+        if let published = current.published, !published.isReply { denial.tuple.source = published.address }
         verdict.trace[verdict.trace.count - 1].denial = denial
     }
 }

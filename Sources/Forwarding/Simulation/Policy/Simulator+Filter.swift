@@ -28,7 +28,7 @@ extension Simulator {
         -> Bool
     {
         if chain < 0 { return true }
-        switch published?.isReply == false ? runForPublished(chain, place) : run(chain, place, 0) {
+        switch current.published?.isReply == false ? runForPublished(chain, place) : run(chain, place, 0) {
         case .accept, .end, .translate: return true
         case .drop:
             drop(.filtered, at: port)
@@ -44,9 +44,9 @@ extension Simulator {
 
     /// Whether any entry of a list matches. The list has only conditions, and no actions.
     mutating func anyHolds(_ chain: ChainView, _ place: FilterContext) -> Bool {
-        ruleSteps &+= chain.count
-        guard chain.words > 0, ruleSteps <= maxRuleSteps else { return false }
-        let bits = scratch + scratchTop
+        current.ruleSteps &+= chain.count
+        guard chain.words > 0, current.ruleSteps <= maxRuleSteps else { return false }
+        let bits = scratch + current.scratchTop
         for word in 0..<chain.words { bits[word] = ~0 }
         var read: UInt16 = 0
         for at in 0..<chain.count where bits[at / 64] >> UInt64(at % 64) & 1 == 1 {
@@ -64,10 +64,10 @@ extension Simulator {
         let words = chain.words
         guard words > 0 else { return .end }
         if chain.transitDimensions & Dimension.destination.bit != 0 { findPublishedReply(place) }
-        ruleSteps &+= words
-        let bits = scratch + scratchTop
-        scratchTop += words
-        defer { scratchTop -= words }
+        current.ruleSteps &+= words
+        let bits = scratch + current.scratchTop
+        current.scratchTop += words
+        defer { current.scratchTop -= words }
         for word in 0..<words { bits[word] = ~0 }
         var read: UInt16 = 0
         var at = 0
@@ -82,15 +82,15 @@ extension Simulator {
             }
             at = word * 64 + left.trailingZeroBitCount
             if at >= chain.count { break }
-            ruleSteps &+= 1
-            if ruleSteps > maxRuleSteps { return .drop }
+            current.ruleSteps &+= 1
+            if current.ruleSteps > maxRuleSteps { return .drop }
             let entry = chain.entries[at]
             guard holds(entry, chain, place, &read, bits, at) else {
                 bits[at / 64] &= ~(1 << UInt64(at % 64))
                 continue
             }
             verdict.rules.append(RuleReference(chain: index, rule: entry.rule))
-            if entry.namesSources { published?.hasMatchedSource = true }
+            if entry.namesSources { current.published?.hasMatchedSource = true }
             if isTracing, verdict.rules.count <= Chain.rulesPerChain {
                 noteRule(RuleReference(chain: index, rule: entry.rule))
             }
@@ -138,7 +138,7 @@ extension Simulator {
             let number = left.trailingZeroBitCount
             left &= left - 1
             read |= 1 &<< UInt16(truncatingIfNeeded: number)
-            if published?.dimension.rawValue == number {
+            if current.published?.dimension.rawValue == number {
                 narrowByClient(chain, bits)
                 if bits[at >> 6] &>> UInt64(truncatingIfNeeded: at) & 1 == 0 { return false }
                 continue
@@ -271,18 +271,19 @@ extension Simulator {
         case .outPort: return isOne(place.outPort, extra, chain)
         case .inGroup: return isMember(place.inPort, extra)
         case .outGroup: return isMember(place.outPort, extra)
-        case .ingressGroup: return isMember(ingressPort, extra)
+        case .ingressGroup: return isMember(current.ingressPort, extra)
         case .samePort, .sameHost:
-            guard ingressPort >= 0, place.outPort >= 0 else { return extra.whenAbsent }
-            let (sender, receiver) = (portRecords[Int(ingressPort)], portRecords[Int(place.outPort)])
+            guard current.ingressPort >= 0, place.outPort >= 0 else { return extra.whenAbsent }
+            let (sender, receiver) = (portRecords[Int(current.ingressPort)], portRecords[Int(place.outPort)])
             depend(on: receiver.tag)
             let isSame =
                 extra.kind == .samePort
-                ? ingressPort == place.outPort : sender.host >= 0 && sender.host == receiver.host
+                ? current.ingressPort == place.outPort : sender.host >= 0 && sender.host == receiver.host
             return isSame != extra.isInverted
         case .traversed:
             var found = false
-            for index in 0..<traversedCount where traversed[index] == extra.value || traversed[index] == extra.mask {
+            for index in 0..<current.traversedCount
+            where traversed[index] == extra.value || traversed[index] == extra.mask {
                 found = true
             }
             return found != extra.isInverted
@@ -322,12 +323,12 @@ extension Simulator {
         depend(on: group.tag)
         if group.namesTransit, !isSource { findPublishedReply(place) }
         var address = isSource ? key.ipSource : key.ipDestination
-        if let client = published, client.isReply != isSource {
+        if let client = current.published, client.isReply != isSource {
             address = client.address
             depend(on: .members(of: group.tag))
             if group.namesTransit, let transit = client.transit, group.holds(transit).isMember {
                 address = transit
-                published?.hasUsedTransit = true
+                current.published?.hasUsedTransit = true
             }
         }
         let isMember: Bool

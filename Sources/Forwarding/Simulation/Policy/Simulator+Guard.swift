@@ -34,17 +34,17 @@ extension Simulator {
     @inline(never)
     mutating func passesDeferredGuard(_ packet: borrowing SimulatedPacket) -> Bool {
         // Without a tag, it has left its VLAN by an access port or a router, as the topology intends.
-        guard key.hasVLAN, lastRouterPort < 0 else { return true }
-        var port = portRecords[Int(uncheckedPort)].record
+        guard key.hasVLAN, current.lastRouterPort < 0 else { return true }
+        var port = portRecords[Int(current.uncheckedPort)].record
         if port.macSource == .awaited, !isAllowed(port, key.etherSource) { port.mac = key.etherSource }
-        return guardContent(port, uncheckedPort, packet)
+        return guardContent(port, current.uncheckedPort, packet)
     }
 
     /// Checks a frame of another VLAN than the port's own. The port's addresses say nothing about that network, so the
     /// machine may use all but those of other ports.
     @inline(never)
     private mutating func guardOtherVLAN(_ port: PortRecord, _ tag: UInt16, _ index: Int32) -> Bool {
-        uncheckedPort = index
+        current.uncheckedPort = index
         // Only trunks choose a VLAN by their tag. Other frames stay among the ports of the machine's own network.
         let vlan = port.vlanKind == .trunk ? tag : port.vlan
         switch key.etherType {

@@ -54,7 +54,7 @@ extension Simulator {
     }
 
     private mutating func relay(request: [UInt8], _ agent: DHCPRelayAgent, _ index: Int32) {
-        let origin = Int(ingressPort >= 0 ? ingressPort : index)
+        let origin = Int(current.ingressPort >= 0 ? current.ingressPort : index)
         let sender = DHCPRelayAgent.Sender(
             mac: key.etherSource, address: key.ipSource, port: fabric.portPaths[origin].description,
             mayActForOthers: portRecords[origin].sentChain < 0)

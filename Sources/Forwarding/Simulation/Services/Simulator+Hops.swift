@@ -115,8 +115,8 @@ extension Simulator {
         let bridge = bridgeRecords[Int(port.device)]
         depend(on: port.tag)
         depend(on: bridge.tag)
-        portsEntered += 1
-        portsEnteredByAll += 1
+        current.portsEntered += 1
+        current.portsEnteredByAll += 1
         if isTracing {
             note(
                 "service", Int(index),
@@ -124,10 +124,10 @@ extension Simulator {
         }
         guard port.isEnabled else { return drop(.portDisabled, at: entry.port) }
         if isSent {
-            ingressPort = entry.port
+            current.ingressPort = entry.port
             noteRecorded(entry.port, port)
             traversed[0] = bridge.tag.bits
-            traversedCount = 1
+            current.traversedCount = 1
             if redirectToService(entry.port, port, isSent: true, from: entry.port, behind: entry.place, packet) {
                 return
             }
@@ -138,7 +138,7 @@ extension Simulator {
         // The port's filters have passed the packet already. Use the sender's own port as ingress, so that ICMP errors go back to
         // the sender.
         let from = place(of: key.etherSource, bridge: port.device, vlan: port.vlan)
-        ingressPort = from
+        current.ingressPort = from
         if redirectToService(entry.port, port, isSent: false, from: from, behind: entry.place, packet) { return }
         leaveBehindServices(entry.port, port, packet)
     }
@@ -256,8 +256,8 @@ extension Simulator {
     private mutating func send(
         through hop: HopTable.Hop, _ index: Int32, isSent: Bool, _ packet: borrowing SimulatedPacket
     ) {
-        let (savedKey, savedWritten, savedHeader) = (key, written, headerIndex)
-        defer { (key, written, headerIndex) = (savedKey, savedWritten, savedHeader) }
+        let (savedKey, savedWritten, savedHeader) = (key, written, current.headerIndex)
+        defer { (key, written, current.headerIndex) = (savedKey, savedWritten, savedHeader) }
         let entry = hop.entry(isSent: isSent)
         // The service couldn't tell a packet's own tag from its own.
         verdict.mask.include(.hasVLAN)

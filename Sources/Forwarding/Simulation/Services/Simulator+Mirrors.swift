@@ -49,7 +49,8 @@ extension Simulator {
     /// Notes which mirrors saw the packet before it went through a service, so that none records it twice.
     mutating func noteRecorded(_ index: Int32, _ port: InPlace<PortRecord>) {
         if fabric.tables.mirrors.isEmpty { return }
-        recorded = (fabric.tables.mirrors.inward[index] ?? []) + (fabric.tables.mirrors.ofBridge[port.device] ?? [])
+        current.recorded =
+            (fabric.tables.mirrors.inward[index] ?? []) + (fabric.tables.mirrors.ofBridge[port.device] ?? [])
     }
 
     /// Copies a packet that leaves a device by a port.
@@ -65,13 +66,13 @@ extension Simulator {
         _ list: [Int32], _ inPort: Int32, at index: Int32, device port: InPlace<PortRecord>, isDetour: Bool
     ) {
         let device = port.isRouter ? routerRecords[Int(port.device)].tag : bridgeRecords[Int(port.device)].tag
-        ruleSteps &+= 8 * list.count
-        for place in list where ruleSteps <= maxRuleSteps {
+        current.ruleSteps &+= 8 * list.count
+        for place in list where current.ruleSteps <= maxRuleSteps {
             let entry = fabric.tables.mirrors.entries[Int(place)]
             depend(on: entry.tag)
             // Flow records count a packet once, wherever it passes.
             if entry.mirror.target.isRecord,
-                isDetour || recorded.contains(place)
+                isDetour || current.recorded.contains(place)
                     || verdict.copies.contains(where: { $0.mirror == entry.mirror.path })
             {
                 continue
@@ -83,7 +84,7 @@ extension Simulator {
             guard let destination = destination(of: entry) else { continue }
             let share = entry.mirror.share
             guard verdict.copies.count(where: { $0.share == share }) < Simulator.mostCopies else {
-                lostCopies += 1
+                current.lostCopies += 1
                 continue
             }
             if isTracing {

@@ -125,7 +125,7 @@ extension Simulator {
 
     /// Whether a machine behind a port of this host sent the frame. Frames from tunnels and linked bridges were read where they
     /// entered.
-    private mutating func isFromLocalMachine(at index: Int32) -> Bool { index >= 0 && index == ingressPort }
+    private mutating func isFromLocalMachine(at index: Int32) -> Bool { index >= 0 && index == current.ingressPort }
 
     private mutating func groupMessage(_ family: AddressFamily, _ packet: borrowing SimulatedPacket) -> GroupMessage? {
         let network = Int(layout.network)

@@ -38,13 +38,13 @@ extension Simulator {
     mutating func assumeTranslation(_ place: FilterContext) {
         readAssumption()
         let tuple = key.tuple
-        translating.tuple = tuple
+        current.translating.tuple = tuple
         guard assumed?.role == .reply else { return }
         if assumed?.copiesBeforeNAT == nil { assumed?.copiesBeforeNAT = verdict.copies.count }
         let original =
             assumed?.translations.map { $0.first { $0.zone == place.device && $0.reply == tuple }?.original }
             ?? tuple.reversed
-        translating.match = original.map { TranslationMatch(original: $0, reply: tuple, side: .reply) }
+        current.translating.match = original.map { TranslationMatch(original: $0, reply: tuple, side: .reply) }
     }
 
     /// Call this for a packet whose sender may be the server of translated connections. Returns false if only rows can tell.

@@ -13,8 +13,9 @@ extension Simulator {
     @inline(never)
     mutating func translateByLoan(_ request: SourceRequest?, _ place: FilterContext) -> Bool {
         guard scope.hasRecords, key.ipProtocol == IPProtocol.tcp, let request, let assumption = assumed,
-            assumption.role != .reply, !translating.isRedirected, verdict.translations.isEmpty, ingressPort >= 0,
-            key.ipSource == original.ipSource, has(key.ipSource, PortIndex(ingressPort))
+            assumption.role != .reply, !current.translating.isRedirected, verdict.translations.isEmpty,
+            current.ingressPort >= 0,
+            key.ipSource == original.ipSource, has(key.ipSource, PortIndex(current.ingressPort))
         else { return obstruct(.sourceNAT) }
         verdict.mask.includeSource(prefix: 128)
         verdict.mask.bits.sourcePort |= PortLoan.mask
@@ -69,7 +70,7 @@ extension Simulator {
         key.destinationPort = loan.clientPort(of: key.destinationPort)
         written.bits.destinationPort |= PortLoan.mask
         headerChanged()
-        translating.match = TranslationMatch(original: key.tuple.reversed, reply: reply, side: .reply)
+        current.translating.match = TranslationMatch(original: key.tuple.reversed, reply: reply, side: .reply)
         use(key.tuple.reversed, reply, isNew: false, isReturn: true, place)
         return true
     }

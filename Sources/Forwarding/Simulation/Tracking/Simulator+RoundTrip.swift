@@ -15,13 +15,13 @@ extension Simulator {
         if prefersOwnUplink(delivery.port, to: client) { return .asymmetric }
         if leavesByServersHost(from: client, to: delivery.port) { return .asymmetric }
         let saved = (verdict: verdict, original: original, key: key, written: written)
-        var trip = RoundTrip(client: client, request: original.reply.reply, steps: ruleSteps)
+        var trip = RoundTrip(client: client, request: original.reply.reply, steps: current.ruleSteps)
         trip.entryHost = isPublished(from: client) ? scope.ownEntryNumber : 0
         trip.acceptsAnyEdge = acceptsAnyEdge
         trip.loan = loan
         let obstacle = check(&trip, to: delivery.port, commit.label, knownZones: verdict.connections.map(\.zone))
         (verdict, original, key, written) = saved
-        (ingressPort, ruleSteps) = (client.value, trip.steps)
+        (current.ingressPort, current.ruleSteps) = (client.value, trip.steps)
         verdict.mask.formUnion(trip.mask)
         addTags(trip.tags)
         return obstacle
@@ -103,7 +103,7 @@ extension Simulator {
         // Addresses and ports.
         for word in 11...15 { trip.mask.bits.words[word] |= read.words[word] }
         trip.tags += verdict.tags
-        trip.steps += ruleSteps
+        trip.steps += current.ruleSteps
         return found
     }
 

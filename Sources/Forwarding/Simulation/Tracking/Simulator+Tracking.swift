@@ -153,11 +153,11 @@ extension Simulator {
 
     /// Simulates by rows. The verdict also depends on whatever made the last simulation fail.
     private mutating func fallBackToRows(_ packet: borrowing SimulatedPacket, at port: PortIndex) {
-        let (mask, tags, steps) = (verdict.mask, verdict.tags, ruleSteps)
+        let (mask, tags, steps) = (verdict.mask, verdict.tags, current.ruleSteps)
         walk(packet, at: port)
         verdict.mask.formUnion(mask)
         addTags(tags)
-        ruleSteps += steps
+        current.ruleSteps += steps
     }
 
     mutating func addTags(_ tags: [Tag]) {
@@ -309,7 +309,7 @@ extension Simulator {
     /// The same, unless the server is at the client's port. There the client's reservation has the translated tuple already.
     var deliveryReservedAtServer: Delivery? {
         mutating get {
-            guard let delivery = reservedDelivery, delivery.port.value != ingressPort else { return nil }
+            guard let delivery = reservedDelivery, delivery.port.value != current.ingressPort else { return nil }
             return delivery
         }
     }

@@ -59,7 +59,7 @@ extension Simulator {
             return false
         }
         let saved = (verdict: verdict, original: original, key: key, written: written)
-        var trip = RoundTrip(client: client.port, request: client.key.reply, steps: ruleSteps)
+        var trip = RoundTrip(client: client.port, request: client.key.reply, steps: current.ruleSteps)
         let assumption = Assumption(role: .request, target: found.loan?.target ?? 0, isUnconfirmed: true)
         let request = walk(trip.request, at: client.port, assumption, &trip)
         var isAnswer = false
@@ -70,7 +70,7 @@ extension Simulator {
                 && saved.verdict.connections.allSatisfy { use in verdict.connections.contains { $0.zone == use.zone } }
         }
         (verdict, original, key, written) = saved
-        (ingressPort, ruleSteps) = (edge.value, trip.steps)
+        (current.ingressPort, current.ruleSteps) = (edge.value, trip.steps)
         var read = FlowMask()
         read.bits = trip.mask.bits.reversed
         verdict.mask.formUnion(read)

@@ -16,7 +16,7 @@ extension Simulator {
         depend(on: TrackingScope.tag)
         depend(onServer: match.original.destination, view)
         guard let eligible = fabric.frontend(of: match.original, view)?.announcers else {
-            translating.externalReply = nil
+            current.translating.externalReply = nil
             return nil
         }
         let hosts = scope.entryHosts.values.filter { eligible.isEmpty || eligible.contains($0.name) }
@@ -30,13 +30,13 @@ extension Simulator {
 
     /// Whether a reply's entry names a failed host, and another host can send it.
     mutating func hasLostEdge(_ number: UInt16) -> Bool {
-        guard ingressPort >= 0, let host = scope.entryHosts.values.first(where: { $0.number == number }),
+        guard current.ingressPort >= 0, let host = scope.entryHosts.values.first(where: { $0.number == number }),
             !canReach(host)
         else { return false }
         for field in [FlowField.sourcePort, .destinationPort] { verdict.mask.include(field) }
         verdict.mask.includeSource(prefix: 128)
         verdict.mask.includeDestination(prefix: 128)
-        let server = fabric.trackingID(of: PortIndex(ingressPort))
+        let server = fabric.trackingID(of: PortIndex(current.ingressPort))
         return state.record(of: original.tuple, sentBy: server)?.value.traits.contains(.external) == true
     }
 

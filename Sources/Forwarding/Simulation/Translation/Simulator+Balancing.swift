@@ -33,12 +33,12 @@ extension Simulator {
         // A host whose node is down may still forward, or be back before the client gives up.
         for accepted in [MemberAvailability.drained, .lost]
         where chosen == nil && (accepted == .drained || fallback == nil) {
-            translating.acceptedMembers = accepted
+            current.translating.acceptedMembers = accepted
             chosen = pool.flatMap { chooseByLocality($0, index, place) }
         }
         guard let pool, let (member, why) = chosen else {
             if let pool, let fallback {
-                translating.match = fallback
+                current.translating.match = fallback
                 // The first member that recovers gets the next packets.
                 let own = Tag.balance(pool.tag, zone: place.device)
                 for index in 0..<min(pool.memberCount, Self.watched) {
@@ -63,10 +63,10 @@ extension Simulator {
             }
             return false
         }
-        translating.balance = BalanceChoice(
+        current.translating.balance = BalanceChoice(
             pool: .balance(pool.tag, zone: place.device), member: member.identity, client: key.ipSource,
             seconds: pool.persistence)
-        chosenMember = translating.balance
+        current.chosenMember = current.translating.balance
         if member.port == 0, target.portOffset != 0 { choices?.shiftedPorts.append(asked) }
         let name = fabric.tables.policy.poolPath(index)?.name ?? ""
         return redirect(
@@ -149,8 +149,9 @@ extension Simulator {
     ) -> Bool {
         if pool.isMonitored, assumed != nil { depend(on: .health(of: member.identity, pool: own)) }
         if pool.isMonitored, state.health(of: member.identity, pool: own)?.isUp == false { return false }
-        return translating.acceptedMembers == .lost
-            || availability(of: member, from: place.inPort, countsStopped: countsStopped) <= translating.acceptedMembers
+        return current.translating.acceptedMembers == .lost
+            || availability(of: member, from: place.inPort, countsStopped: countsStopped)
+                <= current.translating.acceptedMembers
     }
 
     private func name(_ member: MemberRecord) -> String {
@@ -187,10 +188,10 @@ extension Simulator {
             let hash = mix(key.ipSource.high ^ 0x5e1f_ba1a, key.ipSource.low &+ 0x9e37_79b9_7f4a_7c15)
             return (draw(pool, hash), "source address hash", hash)
         case .maglev:
-            let hash = translating.tuple?.directedHash(0x6d61_676c_6576) ?? 0
+            let hash = current.translating.tuple?.directedHash(0x6d61_676c_6576) ?? 0
             return (draw(pool, hash), "flow hash", hash)
         case .leastConnections:
-            let hash = translating.tuple?.directedHash(0x1ea5) ?? 0
+            let hash = current.translating.tuple?.directedHash(0x1ea5) ?? 0
             return (leastUsed(pool, hash, own, place), "least connections", hash)
         }
     }
@@ -210,7 +211,7 @@ extension Simulator {
             turn += key.words[word] >> shift & low
         }
         // Members that get one value more differ between ports, and between networks. Routers always match the first byte.
-        turn += mix(portRecords[Int(ingressPort)].tag.bits ^ key.words[11] >> 56, own.bits) >> 32
+        turn += mix(portRecords[Int(current.ingressPort)].tag.bits ^ key.words[11] >> 56, own.bits) >> 32
         return (
             pool.members[Int(pool.turns[Int(turn % UInt64(pool.turnCount))])], "selected by source port",
             mix(turn | 1 << 63, own.bits)

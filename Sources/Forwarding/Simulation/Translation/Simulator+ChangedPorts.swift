@@ -19,7 +19,9 @@ extension Simulator {
 
     /// Gives the rows that the router's chains have proposed for a new connection its changed port.
     mutating func separateFirewallRows(of use: TranslationUse) {
-        guard scope.hasRecords, let first = translating.firstConnection, let seen = use.tupleInChains else { return }
+        guard scope.hasRecords, let first = current.translating.firstConnection, let seen = use.tupleInChains else {
+            return
+        }
         for index in first..<verdict.connections.count
         where verdict.connections[index].zone == use.zone && verdict.connections[index].tuple == seen {
             verdict.connections[index] = ConnectionUse(

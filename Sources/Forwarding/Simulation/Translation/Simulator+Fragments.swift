@@ -9,15 +9,15 @@ extension Simulator {
     /// fragment may wait for it.
     mutating func lookUpFragment(_ place: FilterContext, _ packet: borrowing SimulatedPacket) -> Bool {
         verdict.isCacheable = false
-        translating.isLookedUp = true
+        current.translating.isLookedUp = true
         guard let name = fragmentName(packet) else { return false }
         guard let tuple = state.fragment(name, zone: place.device) else {
             verdict.missed.append(.fragment(name, zone: place.device))
             return false
         }
-        translating.tuple = tuple
-        translating.match = knownTranslation(tuple, zone: place.device)
-        return translating.match != nil
+        current.translating.tuple = tuple
+        current.translating.match = knownTranslation(tuple, zone: place.device)
+        return current.translating.match != nil
     }
 
     mutating func fragmentName(_ packet: borrowing SimulatedPacket) -> FragmentName? {
@@ -36,7 +36,7 @@ extension Simulator {
 
     /// Reads the protocol of a later IPv6 fragment. The kernel's flow keys have that of the fragment header (44) instead.
     mutating func readFragmentProtocol(_ packet: borrowing SimulatedPacket) {
-        hidesProtocol = true
+        current.hidesProtocol = true
         guard layout.networkLength > 0, packet.bytes.byteCount >= Int(layout.network) + 40,
             let header = Self.fragmentHeader(packet.bytes, Int(layout.network))
         else { return }

@@ -23,7 +23,7 @@ extension Simulator {
         let hasPlainEntry = assumed?.role == .request && assumed?.target == 0
         let isToNode = !isFromHost && readNodeAddress(isSource: false, view)
         if isToNode, hasPlainEntry { return .none }
-        translating.isToNode = isToNode
+        current.translating.isToNode = isToNode
         if isEntry {
             address = Prefix.all(address.family).address
             verdict.mask.include(.destinationPort)
@@ -46,8 +46,8 @@ extension Simulator {
             if isTracing { noteRule(reference) }
             return .target(target)
         }
-        translating.isExternal = frontend.announcers != nil && isFromHost
-        let isPublished = isEntry || translating.isExternal
+        current.translating.isExternal = frontend.announcers != nil && isFromHost
+        let isPublished = isEntry || current.translating.isExternal
         if isTracing {
             let service = "\(IPProtocol.name(of: key.ipProtocol)) port \(key.destinationPort &+ target.portOffset)"
             noteDevice("vip", path, service + (isPublished ? ", published" : ""))

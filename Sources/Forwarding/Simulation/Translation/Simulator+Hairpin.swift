@@ -34,11 +34,11 @@ extension Simulator {
             let near = portRecords[Int(own.peer)]
             guard near.device == bridge, !near.isRouter, near.vlan == vlan else { continue }
             let place = FilterContext(inPort: link, outPort: link, device: router.tag)
-            translating = TranslationProgress(view: router.translation)
-            defer { translating = TranslationProgress() }
+            current.translating = TranslationProgress(view: router.translation)
+            defer { current.translating = TranslationProgress() }
             guard findAnswered(view, place, packet), noteDirectNeighbor(view, place, packet) else { return false }
             // Direct connections bypass the router, whose rules have never seen them.
-            guard let match = translating.match, match.side == .reply, !match.isDirect else { continue }
+            guard let match = current.translating.match, match.side == .reply, !match.isDirect else { continue }
             if isTracing {
                 noteTranslation("hairpin reply to \(match.original): redirected to the router", place)
             }
@@ -62,10 +62,10 @@ extension Simulator {
         if isICMP, key.ipFragment != FragmentKind.later { translateDirectError(view, place) }
         guard notesDirectNeighbors, hasPorts, key.ipFragment != FragmentKind.later,
             !verdict.translations.contains(where: { $0.zone == place.device }),
-            translating.match != nil || asksTarget(view)
+            current.translating.match != nil || asksTarget(view)
         else { return true }
         guard lookUp(place, packet) else { return false }
-        if let match = translating.match {
+        if let match = current.translating.match {
             guard match.isDirect || !match.isRedirected && match.side == .original else { return true }
             if match.side == .original {
                 setSource(key.ipSource, port: match.reply.destinationPort)
@@ -77,7 +77,7 @@ extension Simulator {
         }
         let tuple = key.tuple
         guard mayBegin, let port = freeSourcePort(for: tuple, of: tuple, place) else { return true }
-        translating.isDirect = true
+        current.translating.isDirect = true
         return propose(
             tuple, tuple, source: port == tuple.sourcePort ? nil : tuple.source, port: port, "source port collision",
             place)
@@ -85,16 +85,16 @@ extension Simulator {
 
     /// Gives an ICMP error about a direct connection the source port that its receiver knows.
     private mutating func translateDirectError(_ view: UnsafePointer<TranslationView>, _ place: FilterContext) {
-        guard translating.match != nil || readServer(isSource: false, view) else { return }
+        guard current.translating.match != nil || readServer(isSource: false, view) else { return }
         verdict.mask.include(.sourcePort)
         guard Self.isError(UInt8(truncatingIfNeeded: key.sourcePort), key.etherType == EtherType.ipv6) else { return }
         verdict.isCacheable = false
-        guard let quoted, key.ipDestination == quoted.source,
+        guard let quoted = current.quoted, key.ipDestination == quoted.source,
             quoted.ipProtocol == IPProtocol.tcp || quoted.ipProtocol == IPProtocol.udp,
             let match = knownTranslation(quoted.reversed, zone: place.device), match.isDirect,
             match.reply != match.original.reversed
         else { return }
-        translating.errorQuote = match.side == .reply ? match.original : match.reply
+        current.translating.errorQuote = match.side == .reply ? match.original : match.reply
         finishError(view, place)
     }
 
@@ -136,12 +136,13 @@ extension Simulator {
     /// Looks up the connection of the packet that such a server's ICMP error quotes.
     private mutating func findQuoted(_ view: UnsafePointer<TranslationView>, _ place: FilterContext) {
         verdict.isCacheable = false
-        guard let quoted, key.ipDestination == quoted.source, scope.isAllowed || quoted.sourcePort < Self.firstFreePort,
+        guard let quoted = current.quoted, key.ipDestination == quoted.source,
+            scope.isAllowed || quoted.sourcePort < Self.firstFreePort,
             view.pointee.targetPorts.contains(quoted.destination, quoted.destinationPort, quoted.ipProtocol)
         else { return }
         // An answer to the quoted packet would have the reverse tuple.
-        translating.match = knownTranslation(quoted.reversed, zone: place.device)
-        if translating.match == nil { verdict.missed.append(.translation(quoted.reversed, zone: place.device)) }
+        current.translating.match = knownTranslation(quoted.reversed, zone: place.device)
+        if current.translating.match == nil { verdict.missed.append(.translation(quoted.reversed, zone: place.device)) }
     }
 
     /// Chooses the port that a client gets toward a server in its network, so that the bridge recognizes the answers. Returns `nil`
@@ -191,9 +192,9 @@ extension Simulator {
             return false
         }
         // If both are behind one port, answers don't pass the bridge.
-        if ingressPort < 0 { return false }
+        if current.ingressPort < 0 { return false }
         let place = whereabouts(next, own, near)
-        return place >= 0 && place != ingressPort && !shareSegment(place, ingressPort)
+        return place >= 0 && place != current.ingressPort && !shareSegment(place, current.ingressPort)
     }
 
     /// Port of a bridge behind which a router's neighbor is; -1: unknown.

@@ -33,11 +33,11 @@ extension Simulator {
             _ = obstruct(.lostEdge)
             return nil
         }
-        if let entry = translating.externalReply.flatMap({ edge(of: $0, view) }) ?? entryOfReply {
-            published = PublishedClient(address: key.ipDestination, transit: entry, isReply: true)
+        if let entry = current.translating.externalReply.flatMap({ edge(of: $0, view) }) ?? entryOfReply {
+            current.published = PublishedClient(address: key.ipDestination, transit: entry, isReply: true)
             return entry
         }
-        let asked = translating.isExternal ? view.pointee.vipEntry(asked.family) : asked
+        let asked = current.translating.isExternal ? view.pointee.vipEntry(asked.family) : asked
         guard Transit.isEntry(asked) else { return key.ipDestination }
         guard portRecords[Int(index)].isOutside, key.ipDestination != asked else {
             drop(.noTranslation, at: index)
@@ -54,17 +54,17 @@ extension Simulator {
             let routes = fabric.routing.indices(of: fabric.routing.lookup(asked, root: root))
             if let route = routes.first { client.transit = fabric.routing.routes[route].gateway }
         }
-        published = client
+        current.published = client
         return key.ipDestination
     }
 
     private var entryOfReply: IPAddress? {
         mutating get {
-            var source = translating.errorSource
-            if let match = translating.match, match.side == .reply {
+            var source = current.translating.errorSource
+            if let match = current.translating.match, match.side == .reply {
                 source = match.original.destination
                 if let host = assumed?.entryHost, host != 0 { source = Transit.address(Int(host), key.ipSource.family) }
-            } else if translating.errorQuote?.destination != source {
+            } else if current.translating.errorQuote?.destination != source {
                 return nil
             }
             return source.flatMap { Transit.isEntry($0) ? $0 : nil }
@@ -85,7 +85,7 @@ extension Simulator {
 
     /// Whether the request is for a single workload on this host. Only then did version 0.4.0 keep the client's address.
     private mutating func isLocalWorkload(_ view: UnsafePointer<TranslationView>) -> Bool {
-        guard let frontend = translating.tuple.flatMap({ fabric.frontend(of: $0, view) }),
+        guard let frontend = current.translating.tuple.flatMap({ fabric.frontend(of: $0, view) }),
             case .publication = frontend.source
         else { return true }
         guard let server = frontend.workload.flatMap(fabric.port) else { return false }
@@ -99,14 +99,14 @@ extension Simulator {
     /// Evaluates a chain. If a rule for the transit network accepts the packet, a rule that drops the real address still wins.
     @inline(never)
     mutating func runForPublished(_ chain: Int32, _ place: FilterContext) -> FilterDecision {
-        guard let client = published else { return .end }
-        defer { published = client }
+        guard let client = current.published else { return .end }
+        defer { current.published = client }
         let decision = run(chain, place, 0)
-        guard published?.hasUsedTransit == true, !decision.refuses else { return decision }
+        guard current.published?.hasUsedTransit == true, !decision.refuses else { return decision }
         let counts = (rules: verdict.rules.count, logs: verdict.logs.count, trace: verdict.trace.count)
-        published = PublishedClient(address: client.address, isReply: false)
+        current.published = PublishedClient(address: client.address, isReply: false)
         let byRealAddress = run(chain, place, 0)
-        if byRealAddress.refuses, published?.hasMatchedSource == true { return byRealAddress }
+        if byRealAddress.refuses, current.published?.hasMatchedSource == true { return byRealAddress }
         verdict.rules.removeSubrange(counts.rules...)
         verdict.logs.removeSubrange(counts.logs...)
         verdict.trace.removeSubrange(counts.trace...)
@@ -116,14 +116,14 @@ extension Simulator {
     /// Clears the bits of the entries that the client's address rules out.
     @inline(never)
     mutating func narrowByClient(_ chain: ChainView, _ bits: UnsafeMutablePointer<UInt64>) {
-        guard let client = published else { return }
+        guard let client = current.published else { return }
         let view = chain.dimensions[client.dimension.rawValue]
         let real = chain.rows + address(view, client.address, true, isSource: !client.isReply) * chain.words
         guard let transit = client.transit, chain.transitDimensions & client.dimension.bit != 0 else {
             for word in 0..<chain.words { bits[word] &= real[word] }
             return
         }
-        published?.hasUsedTransit = true
+        current.published?.hasUsedTransit = true
         // The transit address isn't in the packet, so the flow needn't match it.
         let mask = verdict.mask
         let former = chain.rows + address(view, transit, true, isSource: true) * chain.words
@@ -141,12 +141,14 @@ extension Simulator {
     /// Recognizes a reply before it reaches the router, for a rule that names the transit network as destination.
     @inline(never)
     mutating func findPublishedReply(_ place: FilterContext) {
-        guard published == nil, key.etherType == EtherType.ipv4 || key.etherType == EtherType.ipv6 else { return }
+        guard current.published == nil, key.etherType == EtherType.ipv4 || key.etherType == EtherType.ipv6 else {
+            return
+        }
         verdict.mask.include(.ipProtocol)
         verdict.mask.include(.ipFragment)
         guard hasPorts, key.ipFragment != FragmentKind.later else { return }
-        let saved = translating
-        defer { translating = saved }
+        let saved = current.translating
+        defer { current.translating = saved }
         let tenant = fabric.portPaths[Int(max(place.inPort, place.outPort))].device.tenant
         for path in fabric.topology.outsideRouters.map(\.path) where path.tenant == tenant {
             depend(on: .router(path))
@@ -154,10 +156,10 @@ extension Simulator {
                 case let router = routerRecords[Int(portRecords[Int(port.value)].device)], router.translation >= 0,
                 let view = fabric.tables.policy.translations[Int(router.translation)], isRedirected(view)
             else { continue }
-            translating = TranslationProgress(view: router.translation)
+            current.translating = TranslationProgress(view: router.translation)
             _ = lookUp(FilterContext(inPort: port.value, outPort: -1, device: router.tag), SimulatedPacket(key))
             if let entry = entryOfReply {
-                published = PublishedClient(address: key.ipDestination, transit: entry, isReply: true)
+                current.published = PublishedClient(address: key.ipDestination, transit: entry, isReply: true)
             }
         }
     }

@@ -10,15 +10,17 @@ extension Simulator {
     mutating func translateSource(
         _ place: FilterContext, toward next: IPAddress, _ packet: borrowing SimulatedPacket
     ) -> Bool {
-        guard let view = fabric.tables.policy.translations[Int(translating.view)] else { return true }
+        guard let view = fabric.tables.policy.translations[Int(current.translating.view)] else { return true }
         if isICMP, key.ipFragment != FragmentKind.later,
             Self.isError(UInt8(truncatingIfNeeded: key.sourcePort), key.etherType == EtherType.ipv6)
         {
             finishError(view, place)
             return true
         }
-        if translating.isStatic { return !translating.isRedirected || begin(nil, view, place, toward: next) }
-        if let match = translating.match {
+        if current.translating.isStatic {
+            return !current.translating.isRedirected || begin(nil, view, place, toward: next)
+        }
+        if let match = current.translating.match {
             // At other ports, only rows tell a translated connection from one to the floating IP.
             if assumed != nil, view.pointee.floating(of: key.ipSource, port: place.outPort) != nil,
                 !readPort(of: key.ipSource, isSource: true, in: view.pointee.targetPorts)
@@ -31,16 +33,16 @@ extension Simulator {
         verdict.mask.includeSource(prefix: rounded(bits, key.ipSource.family.width))
         if isInternal {
             verdict.mask.includeSource(prefix: 128)
-            if !translating.isRedirected || translating.isDirect,
+            if !current.translating.isRedirected || current.translating.isDirect,
                 let floating = view.pointee.floating(of: key.ipSource, port: place.outPort),
                 !floating.isOfOtherUplink || !keepsEarlierSource(view, place)
             {
                 depend(on: .direct(key.ipSource, zone: place.device))
-                if state.hasDirect(to: key.ipSource, zone: place.device), !translating.isLookedUp {
+                if state.hasDirect(to: key.ipSource, zone: place.device), !current.translating.isLookedUp {
                     guard rulesOutReply(atAnyPort: true), assumed != nil || lookUp(place, packet, isLate: true) else {
                         return false
                     }
-                    if let match = translating.match { return finish(match, place) }
+                    if let match = current.translating.match { return finish(match, place) }
                 }
                 if isTracing {
                     noteTranslation("SNAT \(key.ipSource) -> \(floating.address), floating IP", place)
@@ -48,11 +50,11 @@ extension Simulator {
                 setSource(floating.address, port: nil)
                 return true
             }
-            if !translating.isRedirected, !translating.isLookedUp,
+            if !current.translating.isRedirected, !current.translating.isLookedUp,
                 view.pointee.floating(of: key.ipSource, port: nil) != nil
             {
                 guard rulesOutReply(atAnyPort: true), lookUp(place, packet, isLate: true) else { return false }
-                if let match = translating.match { return finish(match, place) }
+                if let match = current.translating.match { return finish(match, place) }
             }
         }
         // Health checks have the router's own address in the member's network, so members need no route to the checker.
@@ -65,17 +67,17 @@ extension Simulator {
         } else {
             target = nil
         }
-        if target == nil, !translating.isRedirected, !isCheck { return true }
+        if target == nil, !current.translating.isRedirected, !isCheck { return true }
         if assumed != nil, let target {
             return translateByLoan(sourceRequest(target, key.tuple, place, toward: next), place)
         }
         guard key.ipFragment != FragmentKind.later else { return refuse(.fragmentUnknown, place) }
-        if !translating.isLookedUp {
+        if !current.translating.isLookedUp {
             guard lookUp(place, packet, isLate: true) else { return false }
-            if let match = translating.match {
+            if let match = current.translating.match {
                 guard needsOtherAddress(than: match, target, place, toward: next) else { return finish(match, place) }
                 verdict.translations.removeLast()
-                translating.match = nil
+                current.translating.match = nil
             }
         }
         return begin(target, view, place, toward: next)
@@ -112,13 +114,13 @@ extension Simulator {
     private mutating func begin(
         _ target: TargetRecord?, _ view: UnsafePointer<TranslationView>, _ place: FilterContext, toward next: IPAddress
     ) -> Bool {
-        guard var tuple = translating.tuple else { return refuse(.notTranslatable, place) }
+        guard var tuple = current.translating.tuple else { return refuse(.notTranslatable, place) }
         guard mayBegin else { return refuse(.noTranslation, place) }
         let original = tuple
         tuple.destination = key.ipDestination
         if hasPorts { tuple.destinationPort = key.destinationPort }
         let request: SourceRequest?
-        if translating.isFloating, let floating = view.pointee.floating(of: key.ipSource, port: nil),
+        if current.translating.isFloating, let floating = view.pointee.floating(of: key.ipSource, port: nil),
             place.inPort == place.outPort || target == nil
         {
             if assumed != nil { return obstruct(.sourceNAT) }
@@ -131,20 +133,24 @@ extension Simulator {
             // One zone can't hold the entries of both client and server.
             if assumed != nil { return obstruct(.sourceNAT) }
             request = nil
-        } else if place.inPort == place.outPort && !translating.isDirect || portRecords[Int(place.inPort)].isMonitor {
+        } else if place.inPort == place.outPort && !current.translating.isDirect
+            || portRecords[Int(place.inPort)].isMonitor
+        {
             // Hairpin: the server would answer the client directly, from an address that the client didn't contact.
             if let port = neighborPort(view, place, tuple, of: original, toward: next) {
                 return propose(
                     original, tuple, source: tuple.source, port: port, "hairpin on the same subnet", place)
             }
             request = masquerade(tuple, .translation, place, toward: next)
-        } else if portRecords[Int(place.outPort)].isOutside, ingressPort >= 0,
-            portRecords[Int(ingressPort)].isHostAttachment
+        } else if portRecords[Int(place.outPort)].isOutside, current.ingressPort >= 0,
+            portRecords[Int(current.ingressPort)].isHostAttachment
         {
             // The host would drop a packet that comes back with its own address as the source.
             request = masquerade(tuple, .translation, place, toward: next)
-        } else if published?.needsSourceNAT == true, translating.isExternal || Transit.isEntry(original.destination) {
-            let entry = translating.isExternal ? view.pointee.vipEntry(tuple.family) : original.destination
+        } else if current.published?.needsSourceNAT == true,
+            current.translating.isExternal || Transit.isEntry(original.destination)
+        {
+            let entry = current.translating.isExternal ? view.pointee.vipEntry(tuple.family) : original.destination
             return hideClient(original, tuple, behind: entry, place)
         } else {
             request = nil
@@ -160,7 +166,7 @@ extension Simulator {
         }
         if assumed != nil { return obstruct(.sourceNAT) }
         // Connections without ports or an identifier couldn't be told apart.
-        guard hasPorts || queryID != nil else { return refuse(.notTranslatable, place) }
+        guard hasPorts || current.queryID != nil else { return refuse(.notTranslatable, place) }
         switch state.source(for: request) {
         case .found(let address, let port):
             return propose(original, tuple, source: address, port: port, "new connection", place)
@@ -172,7 +178,8 @@ extension Simulator {
     /// Whether an external client is sent to a server of the dedicated host that it came in by. That host steers the replies
     /// back by itself, so the client keeps its address.
     private mutating func returnsToOwnNode(_ view: UnsafePointer<TranslationView>, _ place: FilterContext) -> Bool {
-        place.inPort == place.outPort && portRecords[Int(place.outPort)].isOutside && published?.needsSourceNAT == false
+        place.inPort == place.outPort && portRecords[Int(place.outPort)].isOutside
+            && current.published?.needsSourceNAT == false
             && readNodeAddress(isSource: false, view) && !readNodeAddress(isSource: true, view)
     }
 

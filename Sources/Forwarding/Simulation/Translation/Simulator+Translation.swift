@@ -54,8 +54,9 @@ extension Simulator {
 
     /// Translates the destination. Returns false if the packet ends here.
     mutating func translateDestination(_ place: FilterContext, _ packet: borrowing SimulatedPacket) -> Bool {
-        translating = TranslationProgress(view: translating.view, firstConnection: verdict.connections.count)
-        guard let view = fabric.tables.policy.translations[Int(translating.view)] else { return true }
+        current.translating = TranslationProgress(
+            view: current.translating.view, firstConnection: verdict.connections.count)
+        guard let view = fabric.tables.policy.translations[Int(current.translating.view)] else { return true }
         verdict.mask.include(.ipProtocol)
         verdict.mask.include(.ipFragment)
         let isLater = key.ipFragment == FragmentKind.later
@@ -73,21 +74,23 @@ extension Simulator {
             return float(to: floating.target, view, place, packet)
         }
         if isLater {
-            guard lookUpFragment(place, packet), let match = translating.match else { return true }
+            guard lookUpFragment(place, packet), let match = current.translating.match else { return true }
             return apply(match, place)
         }
         // Only rows know the replies to SNAT. An assumption holds if a rule redirects the packet, which is checked below.
         if mayReturn && assumed == nil || isRedirected(view) {
             guard rulesOutReply(), lookUp(place, packet) else { return false }
-            if let match = translating.match, followsConnection(match, floating, view) { return apply(match, place) }
+            if let match = current.translating.match, followsConnection(match, floating, view) {
+                return apply(match, place)
+            }
         }
         if let floating {
             guard lookUp(place, packet) else { return false }
-            if let match = translating.match {
+            if let match = current.translating.match {
                 switch state(of: match, by: floating) {
                 case .valid: return apply(match, place)
                 case .removed: return endRemoved(match, place, packet)
-                case .replaced, .down: translating.match = nil
+                case .replaced, .down: current.translating.match = nil
                 }
             }
             return redirect(to: floating.target, port: nil, isFloating: true, "floating IP", place)
@@ -103,29 +106,33 @@ extension Simulator {
         }
         guard let target else {
             if mayReturn, assumed != nil { return translateReplyByLoan(place) }
-            if mayReturn, translating.match == nil, isForLentPort(place) { return refuse(.noTranslation, place) }
-            guard let match = translating.match else { return noteDirect(view, place, packet) }
+            if mayReturn, current.translating.match == nil, isForLentPort(place) {
+                return refuse(.noTranslation, place)
+            }
+            guard let match = current.translating.match else { return noteDirect(view, place, packet) }
             if isAmidConnection { return endRemoved(match, place, packet) }
-            translating.match = nil
+            current.translating.match = nil
             return noteDirect(view, place, packet)
         }
         guard lookUp(place, packet) else { return false }
         // The host may know this connection. This router would know one of its own.
-        if translating.isToNode, assumed == nil, translating.match == nil, isAmidConnection { return true }
+        if current.translating.isToNode, assumed == nil, current.translating.match == nil, isAmidConnection {
+            return true
+        }
         if mayReturn, isUnknownDatagram, !Transit.isEntry(key.ipDestination),
             readPort(key.destinationPort, isSource: false, in: .translation)
         {
             return obstruct(.mayBeReply)
         }
         var fallback: TranslationMatch?
-        if let match = translating.match {
+        if let match = current.translating.match {
             switch state(of: match, by: target, place, packet) {
             case .valid: return apply(match, place)
             case .removed: return endRemoved(match, place, packet)
             case .down: fallback = match
             case .replaced: break
             }
-            translating.match = nil
+            current.translating.match = nil
         }
         if target.kind == .pool { return balance(target, place, packet, fallback: fallback) }
         guard target.first.family == key.ipDestination.family else { return true }
@@ -150,13 +157,13 @@ extension Simulator {
         depend(onServer: machine, view)
         if hasPorts, key.ipFragment != FragmentKind.later, asksTarget(at: machine, view) {
             guard lookUp(place, packet) else { return false }
-            if let match = translating.match, match.reply.source == machine { return apply(match, place) }
-            translating.match = nil
-            translating.isRedirected = mayBegin
+            if let match = current.translating.match, match.reply.source == machine { return apply(match, place) }
+            current.translating.match = nil
+            current.translating.isRedirected = mayBegin
         }
         if isTracing { noteTranslation("DNAT \(key.ipDestination) -> \(machine), floating IP", place) }
         setDestination(machine, port: nil)
-        translating.isStatic = true
+        current.translating.isStatic = true
         return true
     }
 
@@ -184,10 +191,10 @@ extension Simulator {
             if assumed != nil { return obstruct(.floatingOwner) }
         }
         guard lookUp(place, packet) else { return false }
-        if let match = translating.match { return apply(match, place) }
+        if let match = current.translating.match { return apply(match, place) }
         guard mayBegin else { return true }
-        translating.isDirect = true
-        translating.isRedirected = true
+        current.translating.isDirect = true
+        current.translating.isRedirected = true
         return true
     }
 
@@ -248,7 +255,7 @@ extension Simulator {
     mutating func redirect(
         to address: IPAddress, port: UInt16?, isFloating: Bool, _ why: @autoclosure () -> String, _ place: FilterContext
     ) -> Bool {
-        guard mayBegin, translating.tuple != nil else { return refuse(.noTranslation, place) }
+        guard mayBegin, current.translating.tuple != nil else { return refuse(.noTranslation, place) }
         if isTracing {
             noteTranslation(
                 "DNAT \(name(key.ipDestination, key.destinationPort)) -> \(name(address, port)), \(why())", place,
@@ -257,15 +264,15 @@ extension Simulator {
         }
         verdict.mask.includeDestination(prefix: 128)
         if hasPorts { verdict.mask.include(.destinationPort) }
-        translating.isRedirected = true
-        translating.isFloating = isFloating
+        current.translating.isRedirected = true
+        current.translating.isFloating = isFloating
         setDestination(address, port: port)
         return true
     }
 
     /// Gives the packet the destination that its connection has.
     mutating func apply(_ match: TranslationMatch, _ place: FilterContext) -> Bool {
-        if match.isExternal, match.side == .reply { translating.externalReply = match }
+        if match.isExternal, match.side == .reply { current.translating.externalReply = match }
         // A workload must not speak for an external client.
         if match.isExternal, match.side == .original, !portRecords[Int(place.inPort)].isOutside {
             return refuse(.foreignSource, place)
@@ -317,8 +324,8 @@ extension Simulator {
     mutating func lookUp(
         _ place: FilterContext, _ packet: borrowing SimulatedPacket, isLate: Bool = false
     ) -> Bool {
-        if translating.isLookedUp { return true }
-        translating.isLookedUp = true
+        if current.translating.isLookedUp { return true }
+        current.translating.isLookedUp = true
         if assumed != nil {
             if !isLate { assumed?.readsTranslations = true }
             assumeTranslation(place)
@@ -341,20 +348,22 @@ extension Simulator {
             let type = UInt8(truncatingIfNeeded: key.sourcePort)
             guard let ports = Self.queryPorts(type, key.etherType == EtherType.ipv6) else { return true }
             // A flow that is re-evaluated has no packet, so no identifier: remove it, and let the next packet decide.
-            guard queryID != nil else { return refuse(.noTranslation, place) }
+            guard current.queryID != nil else { return refuse(.noTranslation, place) }
             (tuple.sourcePort, tuple.destinationPort) = ports
             guard let form = translatorForm(of: tuple) else { return true }
             tuple = form
         }
-        translating.tuple = tuple
+        current.translating.tuple = tuple
         for use in verdict.translations where use.zone == place.device && use.original == tuple && use.isNew {
             // The packet passes this router twice.
             return refuse(.loop, place)
         }
         verdict.connectionTags.append(.translation(tuple, zone: place.device))
-        translating.match = knownTranslation(tuple, zone: place.device)
-        if translating.match == nil, !isOpening { verdict.missed.append(.translation(tuple, zone: place.device)) }
-        if let match = translating.match, isLate {
+        current.translating.match = knownTranslation(tuple, zone: place.device)
+        if current.translating.match == nil, !isOpening {
+            verdict.missed.append(.translation(tuple, zone: place.device))
+        }
+        if let match = current.translating.match, isLate {
             // A connection that should have redirected the packet has lost its rule: ignore it.
             let kept =
                 match.side == .original
@@ -364,7 +373,7 @@ extension Simulator {
             if kept {
                 use(match.original, match.reply, isNew: false, isReturn: match.side == .reply, place)
             } else {
-                translating.match = nil
+                current.translating.match = nil
             }
         }
         if key.ipFragment == FragmentKind.first, let name = fragmentName(packet) {
@@ -378,7 +387,7 @@ extension Simulator {
     /// ``TranslationForm/query``, in the server's.
     mutating func translatorForm(of tuple: ConnectionTuple) -> ConnectionTuple? {
         guard tuple.ipProtocol == IPProtocol.icmp || tuple.ipProtocol == IPProtocol.icmpv6 else { return tuple }
-        guard let queryID else { return nil }
+        guard let queryID = current.queryID else { return nil }
         var form = tuple
         if tuple.sourcePort != 0 {
             (form.sourcePort, form.destinationPort) = (queryID, TranslationForm.query | tuple.sourcePort)
@@ -394,14 +403,14 @@ extension Simulator {
         var use = TranslationUse(
             zone: place.device, original: original, reply: reply, isNew: isNew, isReturn: isReturn)
         if isNew {
-            use.balance = translating.balance
-            use.isExternal = translating.isExternal
+            use.balance = current.translating.balance
+            use.isExternal = current.translating.isExternal
             separateFirewallRows(of: use)
             use.isFirstDirect =
-                translating.isDirect && !state.hasDirect(to: original.destination, zone: place.device)
-        } else if translating.match?.isExternal == true {
+                current.translating.isDirect && !state.hasDirect(to: original.destination, zone: place.device)
+        } else if current.translating.match?.isExternal == true {
             use.isExternal = true
-            use.changesEdge = !isReturn && translating.match?.remoteEdge != nil
+            use.changesEdge = !isReturn && current.translating.match?.remoteEdge != nil
             // Without a flow here, the node sees when requests come back.
             if use.changesEdge { verdict.isCacheable = false }
         }

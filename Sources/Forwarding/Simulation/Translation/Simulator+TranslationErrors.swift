@@ -9,7 +9,7 @@ extension Simulator {
     /// Sends an error to the sender of the packet that it quotes, and quotes that packet as it was sent (RFC 5508 section 4).
     mutating func translateError(_ view: UnsafePointer<TranslationView>, _ place: FilterContext) -> Bool {
         verdict.isCacheable = false
-        guard let quoted else { return true }
+        guard let quoted = current.quoted else { return true }
         guard let asked = translatorForm(of: quoted) else { return true }
         guard key.ipDestination == quoted.source else { return true }
         // An answer to the quoted packet would have the reverse tuple.
@@ -24,8 +24,8 @@ extension Simulator {
                 noteTranslation("ICMP error about \(quoted): DNAT to \(floating.target), floating IP", place)
             }
             setDestination(floating.target, port: nil)
-            self.quoted = inner
-            translating.errorQuote = translatorForm(of: inner)
+            self.current.quoted = inner
+            current.translating.errorQuote = translatorForm(of: inner)
             return true
         }
         guard let match else {
@@ -35,19 +35,23 @@ extension Simulator {
         let real = ConnectionTuple(
             source: match.original.source, destination: match.reply.source, sourcePort: match.original.sourcePort,
             destinationPort: match.reply.sourcePort, ipProtocol: match.original.ipProtocol)
-        translating.quoteAtServer = match.side == .reply ? match.reply.reversed : match.reply
+        current.translating.quoteAtServer = match.side == .reply ? match.reply.reversed : match.reply
         switch match.side {
         case .reply:
             setDestination(match.original.source, port: nil)
             set(quoted: real)
-            translating.errorQuote = match.original
-            if match.isExternal { translating.externalReply = match }
-            if match.reply.source != match.original.destination { translating.errorSource = match.original.destination }
+            current.translating.errorQuote = match.original
+            if match.isExternal { current.translating.externalReply = match }
+            if match.reply.source != match.original.destination {
+                current.translating.errorSource = match.original.destination
+            }
         case .original:
             setDestination(match.reply.source, port: nil)
             set(quoted: real.reversed)
-            translating.errorQuote = match.reply
-            if match.reply.destination != match.original.source { translating.errorSource = match.reply.destination }
+            current.translating.errorQuote = match.reply
+            if match.reply.destination != match.original.source {
+                current.translating.errorSource = match.reply.destination
+            }
         }
         if isTracing { noteTranslation("ICMP error about \(quoted), related to \(match.original)", place) }
         return true
@@ -55,24 +59,26 @@ extension Simulator {
 
     mutating func finishError(_ view: UnsafePointer<TranslationView>, _ place: FilterContext) {
         verdict.isCacheable = false
-        if let quote = translating.errorQuote {
+        if let quote = current.translating.errorQuote {
             set(quoted: quote)
-            if let source = translating.errorSource { setSource(source, port: nil) }
-        } else if let quoted, let floating = view.pointee.floating(of: quoted.destination, port: place.outPort) {
+            if let source = current.translating.errorSource { setSource(source, port: nil) }
+        } else if let quoted = current.quoted,
+            let floating = view.pointee.floating(of: quoted.destination, port: place.outPort)
+        {
             // The error quotes a packet to the machine's own address, which is unknown outside.
             var inner = quoted
             inner.destination = floating.address
-            self.quoted = inner
+            self.current.quoted = inner
             setSource(floating.address, port: nil)
         } else {
             return
         }
-        guard let quoted else { return }
+        guard let quoted = current.quoted else { return }
         let carriesPorts = [IPProtocol.tcp, IPProtocol.udp, IPProtocol.sctp].contains(quoted.ipProtocol)
         var edit = verdict.edit ?? PayloadEdit()
         edit.quoted = EmbeddedPacket.Identity(
             source: quoted.source, destination: quoted.destination,
-            ports: carriesPorts ? (quoted.sourcePort, quoted.destinationPort) : nil, queryID: queryID)
+            ports: carriesPorts ? (quoted.sourcePort, quoted.destinationPort) : nil, queryID: current.queryID)
         verdict.edit = edit
     }
 
@@ -81,13 +87,13 @@ extension Simulator {
         var plain = tuple
         if tuple.ipProtocol == IPProtocol.icmp || tuple.ipProtocol == IPProtocol.icmpv6 {
             if tuple.destinationPort & TranslationForm.query != 0 {
-                queryID = tuple.sourcePort
+                current.queryID = tuple.sourcePort
                 (plain.sourcePort, plain.destinationPort) = (tuple.destinationPort & ~TranslationForm.query, 0)
             } else {
-                queryID = tuple.destinationPort
+                current.queryID = tuple.destinationPort
                 (plain.sourcePort, plain.destinationPort) = (0, tuple.sourcePort & ~TranslationForm.query)
             }
         }
-        quoted = plain
+        current.quoted = plain
     }
 }

@@ -48,8 +48,8 @@ extension Simulator {
     }
 
     private mutating func set(queryID id: UInt16) {
-        guard id != queryID else { return }
-        queryID = id
+        guard id != current.queryID else { return }
+        current.queryID = id
         var edit = verdict.edit ?? PayloadEdit()
         edit.queryID = id
         verdict.edit = edit
