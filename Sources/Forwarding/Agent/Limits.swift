@@ -46,8 +46,9 @@ package enum AgentLimits {
     package static let errorsPerSecond = 1000
     /// Answers (ARP, ND, echo) a second towards one port.
     package static let answersPerSecond = 20_000
-    /// DNS questions a second to other servers, for each port and packet thread. One thread of the node forwards them all.
-    package static let questionsPerSecond = 500
+    /// Forwarded DNS queries and metadata requests a second, for each port and packet thread. At this rate, one workload leaves
+    /// room among its tenant's unanswered queries while the servers reply within 25 ms.
+    package static let questionsPerSecond = 5000
     /// TCP connections for DNS and metadata, of a port and of a host. A new one replaces the one unused for longest.
     static let (bridgeConnectionsPerPort, bridgeConnections) = (32, 2048)
     /// Unanswered questions of such a connection. Beyond them, further data waits.

@@ -3,6 +3,7 @@ import Linux
 import NIOCore
 import NIOPosix
 import Simulation
+import Synchronization
 import Topology
 import Wire
 
@@ -26,11 +27,15 @@ package final class NameForwarder: Sendable {
     private let group: MultiThreadedEventLoopGroup
     private let loop: any EventLoop
     private let state: NIOLoopBoundBox<State>
+    /// Queries that the event loop hasn't looked at yet, by tenant.
+    private let queued = Mutex<[Tag: Int]>([:])
     private let deliver: Deliver
     private let onFull: @Sendable (NameQuestion) -> Void
 
     /// Maximum number of questions under way: of all tenants, and of one.
     private static let (most, perTenant) = (1024, 128)
+    /// Packet threads can pass queries on faster than one thread handles them.
+    private static let maxQueuedPerTenant = 1024
     /// Maximum number of machines that wait for the same answer.
     private static let waiters = 64
     /// Number of times that each server is queried.
@@ -49,7 +54,9 @@ package final class NameForwarder: Sendable {
 
     /// Answers a question, at once or when the answer arrives. Call it from any thread.
     package func ask(_ question: NameQuestion) {
+        guard enqueue(for: question.client.tenant) else { return turnAway(question) }
         loop.execute { [self] in
+            dequeue(for: question.client.tenant)
             let now = monotonicNanoseconds() / 1_000_000_000
             var question = question
             if question.resolvers == NameService.hostResolvers {
@@ -80,6 +87,21 @@ package final class NameForwarder: Sendable {
                     0, question, of: state.value.silent.plan(question.resolvers, for: tenant, now: now).order, last: nil
                 )
             }
+        }
+    }
+
+    private func enqueue(for tenant: Tag) -> Bool {
+        queued.withLock { queued in
+            guard queued[tenant, default: 0] < Self.maxQueuedPerTenant else { return false }
+            queued[tenant, default: 0] += 1
+            return true
+        }
+    }
+
+    private func dequeue(for tenant: Tag) {
+        queued.withLock { queued in
+            let remaining = queued[tenant, default: 0] - 1
+            queued[tenant] = remaining > 0 ? remaining : nil
         }
     }
 
