@@ -237,9 +237,9 @@ extension Translator {
         // etcd and kubelet.
         if isOfNode, [2379, 2380, 10_250].contains(port) { return true }
         if let apiServer, apiServer.port == Int(port) {
-            // A name may resolve to any address, but refusing all of them at the port of HTTPS would be too much.
+            // A name may resolve to any address later, but refusing all of them at the port of HTTPS would be too much.
             let mayBeName = port != 443 && !settings.loadBalancerAddresses.contains { $0.contains(address) }
-            if apiServer.address.map({ $0 == address }) ?? mayBeName { return true }
+            if apiServer.addresses.contains(address) || apiServer.hasName && mayBeName { return true }
         }
         return inventory.slices(of: Self.apiService).contains { slice in
             slice.ports.contains { $0.number == port }

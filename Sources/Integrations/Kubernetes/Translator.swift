@@ -38,11 +38,26 @@ package struct Translator: Sendable {
         static let serviceStage = 7
     }
 
+    /// Where the controller itself connects to.
+    package struct APIServer: Sendable {
+        let addresses: Set<IPAddress>
+        let port: Int
+        /// Whether the addresses come from DNS, and so may change.
+        let hasName: Bool
+
+        package var literalAddress: IPAddress? { hasName ? nil : addresses.first }
+
+        package init(addresses: Set<IPAddress>, port: Int, hasName: Bool) {
+            self.addresses = addresses
+            self.port = port
+            self.hasName = hasName
+        }
+    }
+
     package let tenant: String
     /// False while a watch is down. New pods then wait, because their policies may be unknown.
     package var isCurrent = true
-    /// Where the controller itself connects to; without an address if that is a name.
-    package var apiServer: (address: IPAddress?, port: Int)?
+    package var apiServer: APIServer?
     /// The command format that the cluster writes.
     package var format = UInt8.max
     private var observedFormat = UInt8.max

@@ -92,7 +92,7 @@ package struct KubernetesReconciler: Reconciler {
         if session.watch == nil, !session.isRetired {
             do {
                 let client = try await clients.client(of: cluster)
-                session.translator.apiServer = try await client.serverAddress()
+                session.translator.apiServer = try await client.configuredServer()
                 session.watch = ResourceWatch(client) { [runtime] in runtime.fire(Self.trigger)
                 }
             } catch { failure = "\(error)" }

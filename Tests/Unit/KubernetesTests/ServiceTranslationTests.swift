@@ -92,6 +92,20 @@ import Wire
         #expect(cluster.topology.vips.published.values.map(\.port) == [80] && cluster.warnings.count == 1)
     }
 
+    @Test func `no Service takes an address that the API server's name resolves to`() throws {
+        var cluster = try TranslatedCluster()
+        cluster.translator.apiServer = .init(
+            addresses: [try #require(IPAddress("203.0.113.1"))], port: 443, hasName: true)
+        for (name, last) in [("thief", 1), ("web", 2)] {
+            try cluster.set(
+                .service, "a/\(name)",
+                "spec: { clusterIP: 10.96.0.1\(last), externalIPs: [203.0.113.\(last)], ports: [{ port: 443 }] }")
+        }
+        try cluster.settle()
+        #expect(cluster.topology.vips.published.values.flatMap(\.addresses).map(\.description) == ["203.0.113.2"])
+        #expect(cluster.warnings.count == 1)
+    }
+
     @Test func `at a quota, new source ranges close the load balancer, and endpoints are still replaced`() throws {
         var cluster = try TranslatedCluster()
         for (ranges, endpoint) in [("", "10.244.0.5"), ("10.0.0.0/8", "10.244.0.6")] {

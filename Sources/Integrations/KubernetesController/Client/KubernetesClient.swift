@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import Client
 import Fields
+import Kubernetes
 import Linux
 import Synchronization
 import TLS
@@ -74,9 +75,13 @@ package struct KubernetesClient: Sendable {
         }
     }
 
-    package func serverAddress() async throws -> (address: IPAddress?, port: Int) {
-        let config = try await Self.fileThread.get().run(load)
-        return (IPAddress(config.host), config.port)
+    package func configuredServer() async throws -> Translator.APIServer {
+        try await Self.fileThread.get().run { [load] in
+            let config = try load()
+            return Translator.APIServer(
+                addresses: Set(numericAddresses(of: config.host).compactMap { IPAddress($0) }), port: config.port,
+                hasName: IPAddress(config.host) == nil)
+        }
     }
 
     /// - Parameter path: may end with a query.

@@ -4,6 +4,7 @@ import Consensus
 import Fields
 import Founding
 import Glibc
+import Kubernetes
 import KubernetesController
 import Linux
 import Log
@@ -83,7 +84,7 @@ extension ChartPod {
             try directory.setAside()
         }
         if directory.hasMember { return }
-        let server = try await client.serverAddress().address
+        let server = try await client.configuredServer().literalAddress
         guard let own = try await node(nodeName), let address = own.tunnelAddress ?? Self.ownAddress(toward: server)
         else {
             throw NodeError("Node \(nodeName) has no address", "check kubelet's --node-ip")
