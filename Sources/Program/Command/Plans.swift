@@ -19,7 +19,7 @@ enum Plans {
         }
         showDisconnected(plan.disconnects, by: plan.applied ? plan.revision : nil)
         if plan.isProtected == true {
-            print("the tenant is protected: this needs --allow-disconnect; to apply a fragment, use --merge")
+            print("the tenant is protected: this needs --allow-disconnect, or for a partial manifest, apply --merge")
         }
     }
 

@@ -76,6 +76,16 @@ def test_alarms_are_events(k):
     until(lambda: "can't apply the chart's values" in node_events(k, "n1"), "an Event of the leader's Node")
 
 
+def test_nodes_reply_to_kube_proxys_health_check(k):
+    settle(k, ["n3"])
+
+    def health():
+        with urllib.request.urlopen("http://192.0.2.3:10256/healthz", timeout=20) as response:
+            return json.load(response)
+
+    until(lambda: health() == {"healthy": True}, "a healthy node")
+
+
 def test_an_update_keeps_chained_plugins_and_can_change_the_tunnel_port(k):
     conflist = k.testbed.file("n3", "/etc/cni/net.d/05-selvage.conflist")
     original = conflist.read_text()

@@ -45,6 +45,8 @@ package final class PodStatus: Sendable {
         fileThread = try SerialThread("sel-pod")
     }
 
+    package var isReady: Bool { hasStarted.load(ordering: .relaxed) && isAttached() }
+
     package var controllers: [Controller] {
         [
             Controller("pod-heartbeat", every: .seconds(4)) { [replica] _ in

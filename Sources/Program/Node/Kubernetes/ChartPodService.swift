@@ -18,7 +18,11 @@ import Wire
 
 /// The controllers of a node that runs as a pod of the Helm chart. Other nodes have none of them.
 struct ChartPodService: NodeService {
+    /// Cloud load balancers check kube-proxy at this port.
+    private static let nodeHealthPort: UInt16 = 10256
+
     private(set) var controllers: [Controller] = []
+    private var healthServer: HealthPortServer?
 
     init(_ node: NodeResponder, runtime: ControllerRuntime) throws {
         guard let pod = node.admission?.pod else { return }
@@ -34,12 +38,20 @@ struct ChartPodService: NodeService {
         let events = NodeEvents(pod: pod, alarms: node.replica.alarms) {
             (try? await node.hostThread.run { try OtherNetwork.leftovers() }) ?? []
         }
+        let server = try HealthPortServer()
+        healthServer = server
+        let health = Controller("node-health", every: .seconds(1), thread: node.hostThread) { _ in
+            // If kube-proxy still has the port, it replies instead, and `NodeEvents` reports it.
+            _ = server.set([Self.nodeHealthPort: .node(isReady: status.isReady)])
+        }
         controllers =
             status.controllers + [
-                events.controller,
+                events.controller, health,
                 LifecycleController(pod: pod, node: node, runtime: runtime).controller(on: [.clusterChanged]),
             ]
     }
+
+    func stop() { healthServer?.close() }
 }
 
 extension NodeResponder: ClusterAdministration {

@@ -7,6 +7,12 @@ import Synchronization
 /// Answers the health checks of external load balancers, on one thread for all ports. Anybody may connect, so unlike with
 /// `HTTPServer` all ports share one connection limit, and a new connection displaces the oldest.
 final class HealthPortServer: Sendable {
+    enum Health {
+        /// A VIP's servers that the host can use.
+        case endpoints(Int)
+        case node(isReady: Bool)
+    }
+
     private struct Connection {
         let socket: Descriptor
         let port: UInt16
@@ -20,7 +26,7 @@ final class HealthPortServer: Sendable {
     private static let timeoutNanoseconds: UInt64 = 5_000_000_000
 
     /// `nil` once closed.
-    private let ports = Mutex<[UInt16: (listener: Descriptor, endpoints: Int)]?>([:])
+    private let ports = Mutex<[UInt16: (listener: Descriptor, health: Health)]?>([:])
     private let event: Descriptor
 
     init() throws {
@@ -29,15 +35,15 @@ final class HealthPortServer: Sendable {
     }
 
     /// Returns the reason for each port that isn't served.
-    func set(_ endpoints: [UInt16: Int]) -> [UInt16: String] {
-        var open = ports.withLock { $0 ?? [:] }.filter { endpoints[$0.key] != nil }
+    func set(_ healthByPort: [UInt16: Health]) -> [UInt16: String] {
+        var open = ports.withLock { $0 ?? [:] }.filter { healthByPort[$0.key] != nil }
         var failures: [UInt16: String] = [:]
-        for (port, count) in endpoints.sorted(by: { $0.key < $1.key }) {
+        for (port, health) in healthByPort.sorted(by: { $0.key < $1.key }) {
             guard open[port] != nil || open.count < Self.maxPorts else {
                 failures[port] = "the host already has \(Self.maxPorts) health ports"
                 continue
             }
-            do { open[port] = (try open[port]?.listener ?? Self.listen(at: port), count) } catch {
+            do { open[port] = (try open[port]?.listener ?? Self.listen(at: port), health) } catch {
                 failures[port] = "\(error)"
             }
         }
@@ -97,18 +103,31 @@ final class HealthPortServer: Sendable {
         var connection = connection
         var buffer = [UInt8](repeating: 0, count: Self.maxRequestBytes - connection.request.count)
         let count = recv(connection.socket.number, &buffer, buffer.count, Int32(MSG_DONTWAIT))
-        guard count > 0, let endpoints = ports.withLock({ $0?[connection.port]?.endpoints }) else { return nil }
+        guard count > 0, let health = ports.withLock({ $0?[connection.port]?.health }) else { return nil }
         connection.request += buffer[..<count].filter { $0 != UInt8(ascii: "\r") }
         guard zip(connection.request, connection.request.dropFirst()).contains(where: { $0 == (10, 10) }) else {
             return connection
         }
-        let body = "{\"localEndpoints\":\(endpoints),\"serviceProxyHealthy\":true}\n"
-        let reply = [
-            "HTTP/1.1 \(endpoints > 0 ? "200 OK" : "503 Service Unavailable")", "Content-Type: application/json",
-            "Content-Length: \(body.utf8.count)", "X-Load-Balancing-Endpoint-Weight: \(endpoints)", "Connection: close",
-            "", connection.request.starts(with: "HEAD ".utf8) ? "" : body,
-        ].joined(separator: "\r\n")
+        let reply = Self.reply(health, hasBody: !connection.request.starts(with: "HEAD ".utf8))
         send(connection.socket.number, reply, reply.utf8.count, Int32(MSG_DONTWAIT | MSG_NOSIGNAL))
         return nil
+    }
+
+    private static func reply(_ health: Health, hasBody: Bool) -> String {
+        let isHealthy: Bool
+        let body: String
+        var headers = ["Content-Type: application/json", "Connection: close"]
+        switch health {
+        case .endpoints(let count):
+            isHealthy = count > 0
+            body = "{\"localEndpoints\":\(count),\"serviceProxyHealthy\":true}\n"
+            headers.append("X-Load-Balancing-Endpoint-Weight: \(count)")
+        case .node(let isReady):
+            isHealthy = isReady
+            body = "{\"healthy\":\(isReady)}\n"
+        }
+        headers.append("Content-Length: \(body.utf8.count)")
+        let status = "HTTP/1.1 \(isHealthy ? "200 OK" : "503 Service Unavailable")"
+        return ([status] + headers + ["", hasBody ? body : ""]).joined(separator: "\r\n")
     }
 }

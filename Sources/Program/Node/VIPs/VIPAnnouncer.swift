@@ -102,7 +102,8 @@ struct VIPAnnouncer {
         var failures: [UInt16: String]
         do {
             healthPorts = try healthPorts ?? HealthPortServer()
-            failures = healthPorts?.set(endpoints.filter { !reserved.contains($0.key) }) ?? [:]
+            let served = endpoints.filter { !reserved.contains($0.key) }
+            failures = healthPorts?.set(served.mapValues { .endpoints($0) }) ?? [:]
         } catch { failures = endpoints.mapValues { _ in "\(error)" } }
         for port in reserved where endpoints[port] != nil { failures[port] = "the node itself uses it" }
         return failures.sorted { $0.key < $1.key }.prefix(16).map {
