@@ -145,8 +145,8 @@ def test_a_failed_snapshot_raises_an_alarm_until_one_succeeds(cluster, work):
 
 
 @mark.long
-@mark.parametrize("version", RELEASES)
-def test_with_a_released_node(cluster, work, version):
+@mark.parametrize("version", RELEASES[RELEASES.index("0.4.0"):])
+def test_with_a_release_that_lacks_reusable_tokens(cluster, work, version):
     cluster.use_binary(released_binary(version))
     cluster.up()
     cluster.use_binary()
