@@ -231,7 +231,7 @@ def egress_isolation(k):
 
         def is_right():
             found = arrivals()
-            wrong[:] = [f"missing: {line}" for line in needed - found] + [f"arrived: {line}" for line in found if line.split()[0] not in receivers]
+            wrong[:] = [f"missing: {line}" for line in needed - found] + [f"arrived: {line}" for line in found - needed if line.split()[0] not in receivers]
             return not wrong
 
         with contextlib.suppress(AssertionError):
@@ -241,10 +241,12 @@ def egress_isolation(k):
     settles("without a policy, datagrams get out by broadcast, by the router's MAC and by the NodePort",
             ["b itself broadcast all", "e itself broadcast all", "e itself router e", "b itself router NodePort", "internet itself router internet"],
             sinks.values())
-    for what, peers, needed in (("a pod", [{"podSelector": {"matchLabels": {"name": "d"}}}], "d itself d d"),
-                                ("a pod's addresses", blocks(d), "d itself d d"), ("its node's addresses", blocks(n1), "n1 itself router n1")):
+    # Without dedicated hosts, the host translates its NodePorts, so the policy sees the Node's address.
+    to_node = ["n1 itself router n1", *([] if HAS_DEDICATED_HOSTS else ["b itself router NodePort"])]
+    for what, peers, needed in (("a pod", [{"podSelector": {"matchLabels": {"name": "d"}}}], ["d itself d d"]),
+                                ("a pod's addresses", blocks(d), ["d itself d d"]), ("its node's addresses", blocks(n1), to_node)):
         k.policy(a, egress=[{"to": peers}])
-        settles(f"with egress to {what}, nobody else gets any", [needed], needed.split()[:1])
+        settles(f"with egress to {what}, nobody else gets any", needed, needed[0].split()[:1])
 
 
 STEPS = cluster_ips, host_endpoints, published, local_policies, fragments, icmp_errors, sctp, egress_isolation, fast_path, random_policies
@@ -252,7 +254,7 @@ STEPS = cluster_ips, host_endpoints, published, local_policies, fragments, icmp_
 
 def forwarding(lan):
     steps, failed = {step.__name__: step for step in STEPS}, []
-    with MockCluster(lan, 3, dedicatedHosts=bool(os.environ.get("DEDICATED_HOSTS"))) as k:
+    with MockCluster(lan, 3, dedicatedHosts=HAS_DEDICATED_HOSTS) as k:
         for name, placement in SHARED_PODS.items():
             k.pod(name, *placement)
         check(f"all nodes run the {lan.datapath} datapath",
