@@ -26,6 +26,7 @@ from random_policies import random_policies
 from shop import upcalls
 from workloads import INTERNET, SHARED_PODS, at, both_protocols
 
+HAS_DEDICATED_HOSTS = bool(os.environ.get("DEDICATED_HOSTS"))
 CLOSED_PORT, SINK_PORT = 83, 99
 ALL_PODS = [{"namespaceSelector": {}}]
 
