@@ -1,5 +1,6 @@
 """Two gateways with BGP uplinks and shared NICs, of which one loses power and boots again."""
 
+import contextlib
 import json
 import subprocess
 from pathlib import Path
@@ -90,7 +91,8 @@ class GatewaySite:
         subprocess.run(["ip", "link", "delete", "to-n1"], check=True)
         sh(self.lan.router, "ip link delete up1")
         for daemon in psutil.Process(self.lan.processes["n1"].pid).children(recursive=True):
-            daemon.kill()
+            with contextlib.suppress(psutil.NoSuchProcess):
+                daemon.kill()
         self.lan.kill("n1")
         self.lan.places["n1"].end()
         self.await_gateways("n2")

@@ -112,13 +112,13 @@ def refused(c, node, word):
     raise AssertionError(f"the upgrade was finished in spite of {word}")
 
 
-def upgrade(c, writer, machine, new, old):
+def upgrade(c, writer, machine, new, old, changes_format):
     for name in NODES:
         restart(c, name, new)
         writer.goes_on(f"with {name} new")
         if name == "n2" and old != new:
             wait_for(lambda: sum(n["version"] == c.version for n in c.status("n1")["nodes"]) == 2, 20, "n2 tells its version")
-            if command_format(old) < command_format(new):
+            if changes_format:
                 refused(c, "n1", "n3 runs")
             else:
                 assert not c.status("n1").get("upgrade"), "an upgrade is pending, although both versions have one format"
@@ -140,6 +140,8 @@ def upgrade(c, writer, machine, new, old):
 
 
 def main(new, old):
+    # This starts two more nodes, for which a guest has no CPU time once the cluster is under load.
+    changes_format = command_format(old) < command_format(new)
     with tempfile.TemporaryDirectory(prefix="selvage-upgrade-") as directory:
         c = Hosts(old, directory, DATAPATH)
         talker = server = None
@@ -169,7 +171,7 @@ def main(new, old):
             assert talker.stdout.readline() == "connected\n", "the machines don't reach each other"
             c.version = subprocess.run([new, "--version"], capture_output=True, text=True).stdout.strip()
             writer = Writer(c)
-            upgrade(c, writer, one, new, old)
+            upgrade(c, writer, one, new, old, changes_format)
             writer.end()
             assert talker.poll() is None and server.poll() is None, "the connection ended"
             one.run("ping", "-c", "3", "-i", "0.2", "-W", "2", "10.0.1.13")
