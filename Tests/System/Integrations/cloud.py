@@ -94,7 +94,8 @@ quota_port = -1
 def show_logs_on_failure(hosts):
     def hook(*failure):
         for host in hosts:
-            print(host.run("journalctl -o cat | grep -E 'ERROR|CRITICAL|Error' | tail -n 25 | cut -c 1-400"), flush=True)
+            print(host.run("journalctl -o cat | grep -E 'ERROR|CRITICAL|Error' | uniq | tail -n 25 | cut -c 1-400"), flush=True)
+            print(host.run("selvage status; selvage get ports --json; ip -s link; virsh list --all; true"), flush=True)
         sys.__excepthook__(*failure)
 
     sys.excepthook = hook
