@@ -94,7 +94,7 @@ extension Topology {
                 "has peers, but is not bound to an interface", "bind it, as in host: h1, interface: eth1")
         }
         if uplink.peers.count > Uplink.mostPeers {
-            problem(
+            return problem(
                 "has \(uplink.peers.count) peers, but the limit is \(Uplink.mostPeers)",
                 "spread them over several uplinks")
         }
