@@ -57,7 +57,7 @@ package struct SimulatedPacket: ~Escapable {
 ///
 /// A simulator belongs to one thread and is reused for each packet. Forwarding a packet allocates nothing.
 ///
-/// Methods are `mutating` even if they change nothing. For others the compiler copies the whole value, which has 1.4 KB.
+/// Methods are `mutating` even if they change nothing. For others the compiler copies the whole value, which has over 1 KB.
 package struct Simulator: ~Copyable {
     /// The result of the last simulation; overwritten by the next.
     package internal(set) var verdict = Verdict()
@@ -258,8 +258,10 @@ package struct Simulator: ~Copyable {
         if verdict.tags.count > Simulator.manyTags { verdict.tags = Array(Set(verdict.tags)) }
         if !verdict.outputs.isEmpty {
             verdict.drop = nil
-        } else if verdict.drop == nil, verdict.wait == nil {
-            verdict.drop = .consumed
+        } else {
+            if verdict.drop == nil, verdict.wait == nil { verdict.drop = .consumed }
+            // A request that the datapath tracks changes no row, so a flow would go on to drop the fragments of its reply.
+            if key.ipFragment != FragmentKind.none, !verdict.missed.isEmpty { verdict.isCacheable = false }
         }
         if var refused = current.chosenMember, verdict.drop == .filtered || verdict.drop == .filterRejected {
             // Otherwise a member that rules keep the client from would have the turn for ever.
