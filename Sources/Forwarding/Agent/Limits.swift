@@ -46,8 +46,7 @@ package enum AgentLimits {
     package static let errorsPerSecond = 1000
     /// Answers (ARP, ND, echo) a second towards one port.
     package static let answersPerSecond = 20_000
-    /// Forwarded DNS queries and metadata requests a second, for each port and packet thread. At this rate, one workload leaves
-    /// room among its tenant's unanswered queries while the servers reply within 25 ms.
+    /// Forwarded DNS queries and metadata requests a second, for each port and packet thread.
     package static let questionsPerSecond = 5000
     /// TCP connections for DNS and metadata, of a port and of a host. A new one replaces the one unused for longest.
     static let (bridgeConnectionsPerPort, bridgeConnections) = (32, 2048)

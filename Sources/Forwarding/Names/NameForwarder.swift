@@ -19,23 +19,19 @@ package final class NameForwarder: Sendable {
         var hostResolvers = HostResolvers()
         /// Waiting machines, by tenant and question.
         var waiting: [Tag: [AnswerCache.Key: [NameQuestion]]] = [:]
-        /// Questions to other servers under way.
-        var count = 0
+        /// Questions to other servers under way. Each counts for the port that asked first.
+        var unanswered = QueryShares(total: 1024, perTenant: 256)
         /// Time when expired answers were last removed, seconds.
         var swept: UInt64 = 0
     }
     private let group: MultiThreadedEventLoopGroup
     private let loop: any EventLoop
     private let state: NIOLoopBoundBox<State>
-    /// Queries that the event loop hasn't looked at yet, by tenant.
-    private let queued = Mutex<[Tag: Int]>([:])
+    /// Queries that the event loop hasn't looked at yet. Packet threads can pass them on faster than one thread handles them.
+    private let queued = Mutex(QueryShares(total: 16_384, perTenant: 2048))
     private let deliver: Deliver
     private let onFull: @Sendable (NameQuestion) -> Void
 
-    /// Maximum number of questions under way: of all tenants, and of one.
-    private static let (most, perTenant) = (1024, 128)
-    /// Packet threads can pass queries on faster than one thread handles them.
-    private static let maxQueuedPerTenant = 1024
     /// Maximum number of machines that wait for the same answer.
     private static let waiters = 64
     /// Number of times that each server is queried.
@@ -54,9 +50,10 @@ package final class NameForwarder: Sendable {
 
     /// Answers a question, at once or when the answer arrives. Call it from any thread.
     package func ask(_ question: NameQuestion) {
-        guard enqueue(for: question.client.tenant) else { return turnAway(question) }
+        let (tenant, port) = (question.client.tenant, question.client.port)
+        guard queued.withLock({ $0.take(tenant: tenant, port: port) }) else { return turnAway(question) }
         loop.execute { [self] in
-            dequeue(for: question.client.tenant)
+            queued.withLock { $0.release(tenant: tenant, port: port) }
             let now = monotonicNanoseconds() / 1_000_000_000
             var question = question
             if question.resolvers == NameService.hostResolvers {
@@ -67,16 +64,13 @@ package final class NameForwarder: Sendable {
                 state.value.cache.expire(now: now)
             }
             if let known = state.value.cache.answer(to: question, now: now) { return deliver(known, question) }
-            let (tenant, key) = (question.client.tenant, AnswerCache.Key(question))
+            let key = AnswerCache.Key(question)
             if let count = state.value.waiting[tenant]?[key]?.count {
                 if count >= NameForwarder.waiters { return turnAway(question) }
                 state.value.waiting[tenant]?[key]?.append(question)
                 return
             }
-            guard state.value.count < NameForwarder.most,
-                state.value.waiting[tenant]?.count ?? 0 < NameForwarder.perTenant
-            else { return turnAway(question) }
-            state.value.count += 1
+            guard state.value.unanswered.take(tenant: tenant, port: port) else { return turnAway(question) }
             state.value.waiting[tenant, default: [:]][key] = [question]
             let (order, retries) = state.value.silent.plan(question.resolvers, for: tenant, now: now)
             for server in retries { _ = query(server, question) }
@@ -87,21 +81,6 @@ package final class NameForwarder: Sendable {
                     0, question, of: state.value.silent.plan(question.resolvers, for: tenant, now: now).order, last: nil
                 )
             }
-        }
-    }
-
-    private func enqueue(for tenant: Tag) -> Bool {
-        queued.withLock { queued in
-            guard queued[tenant, default: 0] < Self.maxQueuedPerTenant else { return false }
-            queued[tenant, default: 0] += 1
-            return true
-        }
-    }
-
-    private func dequeue(for tenant: Tag) {
-        queued.withLock { queued in
-            let remaining = queued[tenant, default: 0] - 1
-            queued[tenant] = remaining > 0 ? remaining : nil
         }
     }
 
@@ -133,7 +112,7 @@ package final class NameForwarder: Sendable {
         let tenant = question.client.tenant
         let waiting = state.value.waiting[tenant]?.removeValue(forKey: AnswerCache.Key(question)) ?? []
         if state.value.waiting[tenant]?.isEmpty == true { state.value.waiting[tenant] = nil }
-        state.value.count -= 1
+        state.value.unanswered.release(tenant: tenant, port: question.client.port)
         if let reply, isCacheable {
             state.value.cache.note(reply, to: question, now: monotonicNanoseconds() / 1_000_000_000)
         }
