@@ -12,11 +12,6 @@ FLOW_SEEDS = int(os.environ.get("FLOW_SEEDS", by_depth(30, 1000)))
 SHORT_RUNS = {"raft": 100, "flows": 4, "keys": 50, "tracking": 4}
 ALL_RUNS = {"raft": SEEDS, "flows": FLOW_SEEDS, "keys": SEEDS, "tracking": by_depth(1, 2) * FLOW_SEEDS}
 MUTANT_RUNS = {"raft": 20_000, "flows": 1000, "keys": 1000, "tracking": 100}
-# Known defects. `--tracking MODE --replay SEED` shows each. Almost any change to tracking gives a seed another run.
-FAILING_TRACKING_SEEDS = [
-    ("--dense", 1220),  # A restore prolongs an idle UDP entry, which then takes its tuple back from a later session.
-    ("--dense", 1465),  # A fragmented reply follows the rows of an earlier session that never had a reply.
-]
 
 
 def simulate(model, *options):
@@ -38,17 +33,9 @@ def test_further_seeds(model):
     search(model, SEED + SHORT_RUNS[model], max(1, ALL_RUNS[model] - SHORT_RUNS[model]))
 
 
-@mark.long
-@mark.xfail(strict=True)
-@mark.parametrize(("mode", "seed"), FAILING_TRACKING_SEEDS)
-def test_known_tracking_defect_is_fixed(mode, seed):
-    simulate("tracking", *mode.split(), "--from", seed, "--seeds", 1)
-
-
 @mark.parametrize("mode", ["--dense", "--edges"])
 def test_tracking_mode(mode):
-    """Only fixed seeds, because these modes still find rare defects."""
-    simulate("tracking", mode, "--from", 1, "--seeds", 10)
+    simulate("tracking", mode, "--from", by_depth(1, SEED), "--seeds", by_depth(10, FLOW_SEEDS // 2))
 
 
 @mark.long

@@ -13,6 +13,8 @@ package final class ClientMoves: Sendable {
         package var takeovers: Set<EntryKey> = []
         /// TCP connections that servers have accepted through other hosts' edges.
         package var accepted: [EntryKey] = []
+        /// UDP sessions that rows have taken from an entry. They count as answered from then on.
+        package var handedOver: Set<EntryKey> = []
         /// The client prefixes that may have gained an owner.
         package var prefixes: Set<Tag> = []
     }
@@ -45,6 +47,9 @@ package final class ClientMoves: Sendable {
                 new.host != old.host
             {
                 state.news.takeovers.insert(key)
+            }
+            if let new, new.label.isReservation, new.phase == .answered, old?.isOwnedByEntry != false {
+                state.news.handedOver.insert(key)
             }
             if let new, new.isAcceptedAtEdge, old?.isAcceptedAtEdge != true, new.host != state.localHost {
                 state.news.accepted.append(key)

@@ -160,8 +160,8 @@ extension ConnectionCollector {
             for var record in ranked.sorted(by: { ($0.rank, $0.record.stamp) > ($1.rank, $1.record.stamp) }).map(
                 \.record)
             {
-                if hasLostServerTuple(record) {
-                    // Its next datagram then gets another source port.
+                if hasLostServerTuple(record) || mayHaveExpired(record, now: now) {
+                    // If its tuple is taken, its next datagram then gets another source port.
                     record.value.phase = .unanswered
                 } else if isOutdated(record) {
                     // The connection may have gone on in an entry that was lost.
@@ -222,14 +222,19 @@ extension ConnectionCollector {
         return holder.key.owner == record.key.owner && holder.stamp > record.stamp && !contradictsRows(holder)
     }
 
-    /// Whether the server has since answered another UDP session with a record's tuple. Other hosts keep a record for a while
-    /// after its session has expired.
-    private func hasLostServerTuple(_ record: StoredRecord) -> Bool {
+    /// Whether the server has since answered another UDP session with a record's tuple.
+    func hasLostServerTuple(_ record: StoredRecord) -> Bool {
         guard record.value.phase == .answered, record.value.isOwnedByEntry,
             let holder = state.liveRecord(of: record.value.delivered.reversed, sentBy: record.value.server)
         else { return false }
         return holder.key.tuple != record.key.tuple && holder.value.phase == .answered && holder.stamp > record.stamp
             && holder.used > record.used
+    }
+
+    /// Other hosts keep the record of a UDP session for a while after the session and its server's entry have expired.
+    private func mayHaveExpired(_ record: StoredRecord, now: UInt64) -> Bool {
+        record.value.phase == .answered && record.value.isOwnedByEntry
+            && now >= record.used + UInt64(record.value.lifetimeSeconds) * 1_000_000_000
     }
 
     /// Whether a record is the reservation of an earlier connection. Rows own the present one, and reach other hosts sooner.

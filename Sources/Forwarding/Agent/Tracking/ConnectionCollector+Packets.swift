@@ -125,18 +125,18 @@ extension ConnectionCollector {
                     var entry = tracker.find(hint.tuple, in: zone, now: now), entry.label.isClient,
                     entry.label.peer == serverKey, batch.view.fabric.isPublished(entry.tuple, at: owner) == isPublished
                 else { continue }
+                let known = record(of: entry, at: owner, batch.view)
                 // The server's entry is outdated instead, which the record corrects.
-                if entry.phase.isAnswered, !request.isSYN {
+                if entry.phase.isAnswered, !request.isSYN, known.map(hasLostServerTuple) != true {
                     publish(entry, &batch)
                     return nil
                 }
-                let hasRecord = record(of: entry, at: owner, batch.view) != nil
                 tracker.remove(entry)
                 (entry.used, entry.phase) = (now, request.isSYN ? .synSent : .unanswered)
                 for attempt in 0..<UInt64(16) {
                     entry.translated.sourcePort = Simulator.substitutePort(for: entry.tuple, attempt: now &+ attempt)
                     guard tracker.add(entry, now: now) else { continue }
-                    if hasRecord { publish(entry, &batch) }
+                    if known != nil { publish(entry, &batch) }
                     return entry.translated.sourcePort
                 }
             }

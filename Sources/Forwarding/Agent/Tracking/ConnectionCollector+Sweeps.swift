@@ -123,6 +123,21 @@ extension ConnectionCollector {
         return true
     }
 
+    /// Parks the unanswered servers' entries of UDP sessions that rows keep. They could expire before the next review, and
+    /// free their tuple for another session.
+    func keepServerEntries(of handedOver: Set<EntryKey>, now: UInt64) {
+        if handedOver.isEmpty { return }
+        let zones = view.withLock { $0.zonesByTrackingID($0.keys.keys) }
+        for record in handedOver.compactMap(state.record) {
+            guard let zone = zones[record.value.server],
+                var entry = tracker.find(record.value.delivered, in: zone, now: now), !entry.label.isClient,
+                entry.phase == .unanswered
+            else { continue }
+            entry.phase = .answered
+            tracker.park(entry, now: now)
+        }
+    }
+
     func publishYoung(_ progress: inout Progress, now: UInt64) {
         if progress.young.isEmpty { return }
         withBatch(now) { batch in
