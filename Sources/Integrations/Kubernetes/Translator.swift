@@ -45,7 +45,7 @@ package struct Translator: Sendable {
         /// Whether the addresses come from DNS, and so may change.
         let hasName: Bool
 
-        package var literalAddress: IPAddress? { hasName ? nil : addresses.first }
+        package var isResolved: Bool { !addresses.isEmpty }
 
         package init(addresses: Set<IPAddress>, port: Int, hasName: Bool) {
             self.addresses = addresses

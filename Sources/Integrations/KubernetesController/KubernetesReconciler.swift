@@ -4,6 +4,7 @@ import Endpoints
 import Kubernetes
 import Log
 import Store
+import Synchronization
 import Topology
 import Wire
 
@@ -24,13 +25,30 @@ package struct KubernetesReconciler: Reconciler {
         var announcements: [ResourceName: String] = [:]
         var nextAnnouncements: ContinuousClock.Instant
         var hasTranslatedAll = false
+        private var lookup: Task<Void, any Error>?
+        /// Whether the API server's name has resolved after all. Services that were accepted meanwhile need another check.
+        private let isResolvedLate = Atomic(false)
 
         /// A slow API server fails probes, too. It must not keep a session from ever getting through its first lists.
-        var mustListAgain: Bool { hasTranslatedAll && watch?.isOutdated == true }
+        var mustListAgain: Bool {
+            hasTranslatedAll && (watch?.isOutdated == true || isResolvedLate.load(ordering: .relaxed))
+        }
 
         init(_ cluster: KubernetesCluster, now: ContinuousClock.Instant) {
             (kubeconfig, isRetired) = (cluster.settings.kubeconfig, cluster.settings.isRetired)
             (translator, nextRetry, nextAnnouncements) = (Translator(tenant: cluster.path.tenant), now, now)
+        }
+
+        deinit { lookup?.cancel() }
+
+        /// In the background, so that DNS timeouts don't delay the translation.
+        func retryLookup(by client: KubernetesClient) {
+            lookup = Task { [weak self] in
+                repeat {
+                    try await Task.sleep(for: KubernetesReconciler.retryInterval)
+                } while (try? await client.configuredServer())?.isResolved != true
+                self?.isResolvedLate.store(true, ordering: .relaxed)
+            }
         }
     }
 
@@ -92,7 +110,9 @@ package struct KubernetesReconciler: Reconciler {
         if session.watch == nil, !session.isRetired {
             do {
                 let client = try await clients.client(of: cluster)
-                session.translator.apiServer = try await client.configuredServer()
+                let server = try await client.configuredServer()
+                session.translator.apiServer = server
+                if !server.isResolved { session.retryLookup(by: client) }
                 session.watch = ResourceWatch(client) { [runtime] in runtime.fire(Self.trigger)
                 }
             } catch { failure = "\(error)" }

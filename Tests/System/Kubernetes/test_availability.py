@@ -7,6 +7,7 @@ from pathlib import Path
 import timing
 from probes import ask, expect, probes
 from pytest import mark
+from test_chart import node_events
 from test_lifecycle import cluster_info, expect_network, members, passes_probe, settle
 from test_services import hold
 from testbed import run, until
@@ -121,3 +122,30 @@ def test_deleting_one_of_two_voters_restores_quorum(k):
     assert cluster_info(k)["cluster"] == recovered and members(k)["n2"] != before["n2"]
     k.api.delete("pods", "b", gracePeriodSeconds=0)
     expect_network(k, "the other voter has joined the survivor", [a, *k.pods("b"), d])
+
+
+TAKE_HEALTH_PORT = """
+import signal, socket, time
+while True:
+    try:
+        listener = socket.create_server(("", 10256))
+        signal.pause()
+    except OSError:
+        time.sleep(0.005)
+"""
+
+
+def test_a_taken_health_port_is_reported(k):
+    settle(k)
+    k.testbed.start("n3", "python3", "-c", TAKE_HEALTH_PORT)
+    k.callback(k.testbed.stop, "n3", "python3")
+
+    def is_taken():
+        if "python3" in k.testbed.on("n3", "ss", "-Hltnp", "sport = 10256"):
+            return True
+        os.kill(node_process(k, "n3"), signal.SIGKILL)
+        settle(k)
+        return False
+
+    until(is_taken, "the other program's listener")
+    until(lambda: "TCP port 10256" in node_events(k, "n3"), "an Event of the Node")

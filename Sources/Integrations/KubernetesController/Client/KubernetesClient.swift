@@ -22,6 +22,8 @@ package struct KubernetesClient: Sendable {
     package static let serviceAccount = "/var/run/secrets/kubernetes.io/serviceaccount"
     static let bodyBytes = 32 << 20
     private static let fileThread = Result { try SerialThread("sel-kubeconfig") }
+    /// Slow DNS must not delay the credentials of other requests.
+    private static let lookupThread = Result { try SerialThread("sel-kube-dns") }
 
     private final class ContextCache: Sendable {
         let latest = Mutex<(pem: [String], context: TLSContext)?>(nil)
@@ -75,13 +77,19 @@ package struct KubernetesClient: Sendable {
         }
     }
 
+    /// `nil` if the server is configured by name.
+    package func configuredAddress() async throws -> IPAddress? {
+        IPAddress(try await Self.fileThread.get().run(load).host)
+    }
+
+    /// Has no addresses if the server's name doesn't resolve.
     package func configuredServer() async throws -> Translator.APIServer {
-        try await Self.fileThread.get().run { [load] in
-            let config = try load()
-            return Translator.APIServer(
-                addresses: Set(numericAddresses(of: config.host).compactMap { IPAddress($0) }), port: config.port,
-                hasName: IPAddress(config.host) == nil)
+        let config = try await Self.fileThread.get().run(load)
+        if let address = IPAddress(config.host) {
+            return Translator.APIServer(addresses: [address], port: config.port, hasName: false)
         }
+        let found = try await Self.lookupThread.get().run { numericAddresses(of: config.host) }
+        return Translator.APIServer(addresses: Set(found.compactMap { IPAddress($0) }), port: config.port, hasName: true)
     }
 
     /// - Parameter path: may end with a query.

@@ -84,7 +84,7 @@ extension ChartPod {
             try directory.setAside()
         }
         if directory.hasMember { return }
-        let server = try await client.configuredServer().literalAddress
+        let server = try await client.configuredAddress()
         guard let own = try await node(nodeName), let address = own.tunnelAddress ?? Self.ownAddress(toward: server)
         else {
             throw NodeError("Node \(nodeName) has no address", "check kubelet's --node-ip")

@@ -24,11 +24,17 @@ package struct NodeEvents: Reconciler {
     private let pod: ChartPod
     private let alarms: AlarmBoard
     private let leftovers: @Sendable () async -> [String]
+    private let healthPortFailure: @Sendable () -> String?
     /// When each current problem is reported next, by its subject.
     private var due: [String: ContinuousClock.Instant] = [:]
 
-    package init(pod: ChartPod, alarms: AlarmBoard, leftovers: @escaping @Sendable () async -> [String]) {
-        (self.pod, self.alarms, self.leftovers) = (pod, alarms, leftovers)
+    /// - Parameter healthPortFailure: why the node can't serve kube-proxy's health port, if it can't.
+    package init(
+        pod: ChartPod, alarms: AlarmBoard, leftovers: @escaping @Sendable () async -> [String],
+        healthPortFailure: @escaping @Sendable () -> String?
+    ) {
+        (self.pod, self.alarms) = (pod, alarms)
+        (self.leftovers, self.healthPortFailure) = (leftovers, healthPortFailure)
     }
 
     package var controller: Controller { Controller("kubernetes-events", every: .seconds(5), reconciler: self) }
@@ -47,6 +53,12 @@ package struct NodeEvents: Reconciler {
                 "Another network is installed, or has left: \(found.joined(separator: ", ")). "
                 + "Remedy: uninstall it, delete its files in the CNI configuration directory, and reboot the node"
             problems.insert((found.joined(), "OtherNetwork", text), at: 0)
+        }
+        if let failure = healthPortFailure() {
+            let text =
+                "Selvage doesn't reply to load balancers' health checks: \(failure). "
+                + "Remedy: stop the program that has the port, such as kube-proxy"
+            problems.append(("health port", "HealthPortUnavailable", text))
         }
         let now = pass.now
         due = Dictionary(problems.map { ($0.subject, due[$0.subject] ?? now + Self.delay) }, uniquingKeysWith: min)

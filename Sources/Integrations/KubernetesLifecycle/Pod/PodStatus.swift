@@ -75,7 +75,7 @@ package final class PodStatus: Sendable {
             }
         }
         // The pod stays ready without a leader: a rolling update would replace all unready pods at once.
-        if hasStarted.load(ordering: .relaxed) { ChartPod.setReady(isAttached()) }
+        if hasStarted.load(ordering: .relaxed) { ChartPod.setReady(isReady) }
         guard isAvailable.withLock({ exchange(&$0, with: !isCutOff) }) != !isCutOff else { return }
         runtime.fire(Self.changed)
     }

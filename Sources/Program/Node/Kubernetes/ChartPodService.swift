@@ -35,14 +35,15 @@ struct ChartPodService: NodeService {
             else { return false }
             return plan.isAttached(to: bridge) && outcome.failures[HostLeg(bridge).boundInterface] == nil
         }
-        let events = NodeEvents(pod: pod, alarms: node.replica.alarms) {
-            (try? await node.hostThread.run { try OtherNetwork.leftovers() }) ?? []
-        }
         let server = try HealthPortServer()
         healthServer = server
         let health = Controller("node-health", every: .seconds(1), thread: node.hostThread) { _ in
-            // If kube-proxy still has the port, it replies instead, and `NodeEvents` reports it.
-            _ = server.set([Self.nodeHealthPort: .node(isReady: status.isReady)])
+            server.set([Self.nodeHealthPort: .node(isReady: status.isReady)])
+        }
+        let events = NodeEvents(pod: pod, alarms: node.replica.alarms) {
+            (try? await node.hostThread.run { try OtherNetwork.leftovers() }) ?? []
+        } healthPortFailure: {
+            server.failure(at: Self.nodeHealthPort).map { "TCP port \(Self.nodeHealthPort): \($0)" }
         }
         controllers =
             status.controllers + [

@@ -27,6 +27,7 @@ final class HealthPortServer: Sendable {
 
     /// `nil` once closed.
     private let ports = Mutex<[UInt16: (listener: Descriptor, health: Health)]?>([:])
+    private let lastFailures = Mutex<[UInt16: String]>([:])
     private let event: Descriptor
 
     init() throws {
@@ -35,6 +36,7 @@ final class HealthPortServer: Sendable {
     }
 
     /// Returns the reason for each port that isn't served.
+    @discardableResult
     func set(_ healthByPort: [UInt16: Health]) -> [UInt16: String] {
         var open = ports.withLock { $0 ?? [:] }.filter { healthByPort[$0.key] != nil }
         var failures: [UInt16: String] = [:]
@@ -48,9 +50,12 @@ final class HealthPortServer: Sendable {
             }
         }
         ports.withLock { [open] in $0 = open }
+        lastFailures.withLock { [failures] in $0 = failures }
         cl_eventfd_signal(event.number)
         return failures
     }
+
+    func failure(at port: UInt16) -> String? { lastFailures.withLock { $0[port] } }
 
     func close() {
         ports.withLock { $0 = nil }
