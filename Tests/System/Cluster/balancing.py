@@ -65,18 +65,18 @@ def addresses(lan):
 
     clients = []
     for door in doors:
-        clients.append(client_at(lan.far, *door, source_port=40_000))
+        clients.append(client_at(lan.far, *door, source_port=30_000))
         say(clients[-1])
     check("one source port reaches the server by all hosts and ports", [say(client) for client in clients] == own)
     vm.migrate(lan, "shop/b1/vm", "n3")
     check("these connections survive a migration", [say(client) for client in clients] == own)
-    idle = [client_at(lan.far, *door, source_port=40_001) for door in doors[:8]]
+    idle = [client_at(lan.far, *door, source_port=30_001) for door in doors[:8]]
     check("others open on the new host", [say(client) for client in idle] == own[:8])
     vm.migrate(lan, "shop/b1/vm", "n2")
-    rivals = [client_at(lan.far, *door, source_port=40_001) for door in doors[8:]]
+    rivals = [client_at(lan.far, *door, source_port=30_001) for door in doors[8:]]
     check("after a migration, new connections leave idle ones their source port", [say(client) for client in rivals + idle] == own[8:] + own[:8])
     vm.migrate(lan, "shop/b1/vm", "n1")
-    check("state end takes the host's address", lan.ask("n1", "state", "end", f"tcp {FAR[4]}:40000 > {host_address(2)}:80"))
+    check("state end takes the host's address", lan.ask("n1", "state", "end", f"tcp {FAR[4]}:30000 > {host_address(2)}:80"))
 
     def with_rules(chain=(), network=None):
         shop["chains"] = {"rules": list(chain)}
