@@ -4,13 +4,11 @@ import Wire
 
 @testable import Names
 
-private typealias Key = Wire.Tag
-
 @Suite struct QuerySharesTests {
     /// Takes places until one is refused, and returns their number.
     private func fill(_ shares: inout QueryShares, tenant: UInt64, port: UInt64) -> Int {
         var count = 0
-        while shares.take(tenant: Key(bits: tenant), port: Key(bits: port)) { count += 1 }
+        while shares.take(tenant: Wire.Tag(bits: tenant), port: Wire.Tag(bits: port)) { count += 1 }
         return count
     }
 
@@ -29,7 +27,9 @@ private typealias Key = Wire.Tag
 
     @Test func `released places can be taken again`() {
         var shares = QueryShares(total: 1024, perTenant: 256)
-        for _ in 0..<fill(&shares, tenant: 1, port: 10) { shares.release(tenant: Key(bits: 1), port: Key(bits: 10)) }
+        for _ in 0..<fill(&shares, tenant: 1, port: 10) {
+            shares.release(tenant: Wire.Tag(bits: 1), port: Wire.Tag(bits: 10))
+        }
         #expect(fill(&shares, tenant: 1, port: 10) == 128)
     }
 }

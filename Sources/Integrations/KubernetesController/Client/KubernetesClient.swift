@@ -89,7 +89,8 @@ package struct KubernetesClient: Sendable {
             return Translator.APIServer(addresses: [address], port: config.port, hasName: false)
         }
         let found = try await Self.lookupThread.get().run { numericAddresses(of: config.host) }
-        return Translator.APIServer(addresses: Set(found.compactMap { IPAddress($0) }), port: config.port, hasName: true)
+        return Translator.APIServer(
+            addresses: Set(found.compactMap { IPAddress($0) }), port: config.port, hasName: true)
     }
 
     /// - Parameter path: may end with a query.
