@@ -31,16 +31,19 @@ package struct DuplicateAddresses: Sendable {
         let local = topology.ports.bound(to: host).values.joined()
         let bridges = Set(local.map(\.device)).compactMap { topology.bridges[$0] }
         let declared = topology.leaseConflicts(on: bridges).filter { topology.ports[$0.holder]?.host == host }
-        for row in state.displacedLeases.take() {
-            guard let port = fabric.port(row.port).flatMap({ topology.ports[fabric.path($0)] }),
-                port.host == host
-            else { continue }
+        for var row in state.displacedLeases.take() {
+            if row.ends == 0 { row.ends = now + UInt64(row.lease.seconds) * 1_000_000_000 }
+            guard let port = fabric.port(row.port).flatMap({ topology.ports[fabric.path($0)] }) else {
+                state.displacedLeases.park(row)
+                continue
+            }
+            guard port.host == host else { continue }
             displaced.removeAll { $0.port == port.tunnelKey && $0.address == row.address }
             if displaced.count >= Self.limit { break }
-            let ends = now + UInt64(row.lease.seconds) * 1_000_000_000
             displaced.append(
                 Displaced(
-                    address: row.address, client: row.lease.client, port: port.tunnelKey, since: lastCall, ends: ends))
+                    address: row.address, client: row.lease.client, port: port.tunnelKey, since: lastCall,
+                    ends: row.ends))
         }
         lastCall = now
         var found: [LeaseConflict] = []

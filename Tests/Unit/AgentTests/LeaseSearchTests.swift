@@ -13,7 +13,9 @@ import Wire
 @Suite struct LeaseSearchTests {
     @Test func `an address has one holder or an alarm, and a port has only its own lease`() throws {
         var seen: Set<String> = []
-        for seed in SeededRandom.seed..<SeededRandom.seed + UInt64(scaled(600)) {
+        // In this one, a port loses its lease to another while it is deleted, and is then restored.
+        let rareSeed: UInt64 = 17_989_140_000_387
+        for seed in [rareSeed] + (SeededRandom.seed..<SeededRandom.seed + UInt64(scaled(600))) {
             var world = try LeaseWorld(seed: seed)
             for _ in 0..<60 {
                 try world.step()
