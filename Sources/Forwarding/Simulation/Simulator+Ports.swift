@@ -91,7 +91,10 @@ extension Simulator {
             guard passes(port.sentChain, place, at: index, packet) else { return }
         }
         guard passes(port.inbound, place, at: index, packet) else { return }
-        if port.egress >= 0, isRequest(place) { current.egressChain = port.egress }
+        if port.egress >= 0 {
+            if hasThirdTag { return drop(.hiddenHeader, at: index) }
+            if isRequest(place) { current.egressChain = port.egress }
+        }
         // 9. Device
         if port.isRouter {
             routerInput(index, port, packet)

@@ -159,6 +159,10 @@ import Wire
             etherSource: host.mac("t/a/confined"), etherDestination: .broadcast, source: address("10.0.1.14"),
             destination: address("10.0.1.255"), sourcePort: 9, destinationPort: 9, ttl: 64, data: [])
         #expect(host.outputs(host.send(broadcast, at: "t/a/confined")) == [])
+        // Linux skips any number of priority tags.
+        var tagged = broadcast
+        for _ in 0..<3 { tagged.insert(contentsOf: [0x81, 0, 0, 0], at: 12) }
+        #expect(host.send(tagged, at: "t/a/confined").drop == .hiddenHeader)
         #expect(send(to: "10.0.2.11", via: "t/gw/a", flags: 0x12) == [])
         _ = host.carry(
             host.packet(IPProtocol.tcp, "t/b/three", "10.0.2.11", 80, "10.0.1.14", 22, via: "t/gw/b"), at: "t/b/three")
