@@ -39,6 +39,12 @@ def test_tracking_mode(mode):
 
 
 @mark.long
+@mark.parametrize("seed", [1220, 1465])
+def test_a_udp_session_is_not_taken_for_an_earlier_one(seed):
+    simulate("tracking", "--dense", "--from", seed, "--seeds", 1)
+
+
+@mark.long
 @mark.xfail(strict=True, reason="flows keep committing until the node notices the flush")
 def test_no_connection_opens_in_a_flushed_table():
     assert "met a flushed table" not in simulate("tracking", "--from", 1, "--seeds", 300)

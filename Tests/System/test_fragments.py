@@ -32,6 +32,7 @@ server.bind((server_address, 500))
 for end in client, server:
     end.settimeout(20)
 server.sendto(b"u" * 4000, (client_address, 500))
+# No outcome depends on this gap. It only lets the node refuse the datagram first, which no socket can observe.
 time.sleep(0.1)
 client.sendto(b"request", (server_address, 500))
 server.sendto(b"r" * 4000, server.recvfrom(100)[1])

@@ -29,7 +29,7 @@ struct QueryShares {
 
     mutating func release(tenant: Tag, port: Tag) {
         used -= 1
-        ofTenant[tenant] = ofTenant[tenant].flatMap { $0 > 1 ? $0 - 1 : nil }
-        ofPort[port] = ofPort[port].flatMap { $0 > 1 ? $0 - 1 : nil }
+        ofTenant.countDown(tenant)
+        ofPort.countDown(port)
     }
 }
