@@ -49,11 +49,3 @@ def test_debug_build():
 @scripts(case(Path(__file__).parent / "Races/run.sh", ".build-races", FILTER or r"^(Store|FlowState|Node)Tests\."))
 def test_under_thread_sanitizer(script):
     script.run(binary=False)
-
-
-@mark.unit
-@mark.long
-@mark.xfail(strict=True, reason="a frame with two VLAN tags from a trunk seems to escape its egress chain")
-def test_known_frame_fault_is_fixed():
-    search = "FrameSearchTests/.*no frame arrives"
-    run(UNIT_TESTS, "--testing-library", "swift-testing", "--filter", search, SELVAGE_SEED=17989140000000, SELVAGE_FRAME_SCENES=1000)

@@ -93,7 +93,7 @@ extension Simulator {
         guard passes(port.inbound, place, at: index, packet) else { return }
         if port.egress >= 0 {
             if hasThirdTag { return drop(.hiddenHeader, at: index) }
-            if isRequest(place) { current.egressChain = port.egress }
+            if isRequest(place) || isErrorAboutAnother(port) { current.egressChain = port.egress }
         }
         // 9. Device
         if port.isRouter {
@@ -193,6 +193,16 @@ extension Simulator {
         case .established: return key.ipFragment != FragmentKind.later
         case .establishedReturn, .related, .relatedReturn: return false
         }
+    }
+
+    /// Whether a workload with port security sends an ICMP error about a packet that wasn't addressed to it. It may have
+    /// forged that packet in another VLAN, to send errors to any address.
+    @inline(never)
+    private mutating func isErrorAboutAnother(_ port: InPlace<PortRecord>) -> Bool {
+        guard let quoted = current.quoted, port.sentChain >= 0, current.uncheckedPort < 0,
+            port.addressCount + port.allowedCount > 0
+        else { return false }
+        return !mayUse(quoted.destination, port)
     }
 
     @inline(never)

@@ -22,7 +22,7 @@ extension Simulator {
     private mutating func demandVouching(_ tuple: ConnectionTuple, on bridge: Int32) {
         let bit: UInt64 = 1 << UInt64(verdict.connections.count - 1)
         depend(on: bridgeRecords[Int(bridge)].stationsTag)
-        if isForged(tuple.source, on: bridge) {
+        if isForged(tuple.source, on: bridge) || isForgedRequestToSender(tuple, on: bridge) {
             current.unvouched |= bit
             current.vouchable &= ~bit
         } else if isGuarded(tuple.destination, on: bridge) {
@@ -47,6 +47,15 @@ extension Simulator {
         return station.isShared || owner.receivedChain >= 0 && owner.attachment != .none
     }
 
+    /// Whether a workload with an egress chain sends to one of its own addresses, from a foreign source that port security
+    /// allows only because of the VLAN tag. Its untagged packets to that source would skip the chain as replies.
+    private mutating func isForgedRequestToSender(_ tuple: ConnectionTuple, on bridge: Int32) -> Bool {
+        guard current.uncheckedPort >= 0 else { return false }
+        let sender = portRecords[Int(current.uncheckedPort)]
+        return sender.egress >= 0 && sender.device == bridge && mayUse(tuple.destination, sender)
+            && !mayUse(tuple.source, sender)
+    }
+
     /// Lets a port that accepted the packet vouch for the connections to its addresses.
     @inline(never)
     mutating func vouch(by port: InPlace<PortRecord>) {
@@ -67,7 +76,7 @@ extension Simulator {
         }
     }
 
-    private mutating func mayUse(_ address: IPAddress, _ port: InPlace<PortRecord>) -> Bool {
+    mutating func mayUse(_ address: IPAddress, _ port: InPlace<PortRecord>) -> Bool {
         if fabric.owns(port, address) || address.v6?.embeddedMAC == port.mac { return true }
         for offset in 0..<Int(port.allowedCount)
         where fabric.tables.allowed[Int(port.allowedStart) + offset].prefix.contains(address) { return true }

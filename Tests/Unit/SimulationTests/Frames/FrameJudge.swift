@@ -53,8 +53,7 @@ struct FrameJudge {
         if scene.realms[from] != scene.realms[to] || isBridged && from != to { return "reach: \(from) leads to \(to)" }
         if receiver.group == "shut", isUnasked(got, receiver) { return "group: passes a group that lets nothing in" }
         if escapesEgressChain(got, sent, sender) { return "egress: opens a connection that its chain drops" }
-        let isOwnNetwork = [nil, 0].contains(sent.outerVLAN) || sender.tagged[sent.outerVLAN ?? 0] == sender.network
-        if sender.group != nil, isOwnNetwork || isBridged && got.vlans.isEmpty && to == sender.network,
+        if sender.group != nil, isInOwnVLAN(sent, sender) || isBridged && got.vlans.isEmpty && to == sender.network,
             let fault = isForged(got, sent, sender)
         {
             return fault
@@ -72,6 +71,10 @@ struct FrameJudge {
 
     private func network(of frame: LinuxReceiver.Reading, at station: Station) -> String {
         frame.outerVLAN.flatMap { station.tagged[$0] } ?? station.network
+    }
+
+    private func isInOwnVLAN(_ sent: LinuxReceiver.Reading, _ sender: Station) -> Bool {
+        [nil, 0].contains(sent.outerVLAN) || sender.tagged[sent.outerVLAN ?? 0] == sender.network
     }
 
     private func isDevice(_ mac: MACAddress) -> Bool { scene.deviceMACs.values.contains { $0.contains(mac) } }
@@ -107,9 +110,10 @@ struct FrameJudge {
             return false
         }
         // As under Linux's `ct state established`, a request counts whichever port it went to. Without port security, a
-        // machine can forge one, or continue a connection in its neighbor's name.
+        // machine can forge one, or continue a connection in its neighbor's name. Port security ties a machine to its
+        // addresses only in the port's own VLAN.
         let requesters = sent.source.flatMap { senders[[asked, $0]] } ?? []
-        let isGuarded = sender.group != nil && !sender.addresses.isEmpty
+        let isGuarded = sender.group != nil && !sender.addresses.isEmpty && isInOwnVLAN(sent, sender)
         let owners = sent.source.flatMap { senders[[$0, asked]] } ?? []
         if !isGuarded, !owners.subtracting([sender.path]).isEmpty { return false }
         return requesters.subtracting(isGuarded ? [sender.path] : []).isEmpty
