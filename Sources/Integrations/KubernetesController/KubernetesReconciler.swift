@@ -4,7 +4,6 @@ import Endpoints
 import Kubernetes
 import Log
 import Store
-import Synchronization
 import Topology
 import Wire
 
@@ -25,30 +24,21 @@ package struct KubernetesReconciler: Reconciler {
         var announcements: [ResourceName: String] = [:]
         var nextAnnouncements: ContinuousClock.Instant
         var hasTranslatedAll = false
-        private var lookup: Task<Void, any Error>?
-        /// Whether the API server's name has resolved after all. Services that were accepted meanwhile need another check.
-        private let isResolvedLate = Atomic(false)
+        let server: ServerLookup
 
         /// A slow API server fails probes, too. It must not keep a session from ever getting through its first lists.
-        var mustListAgain: Bool {
-            hasTranslatedAll && (watch?.isOutdated == true || isResolvedLate.load(ordering: .relaxed))
+        var mustListAgain: Bool { hasTranslatedAll && (watch?.isOutdated == true || isResolvedLate) }
+
+        /// Whether the API server's name has resolved after all. Services that were accepted meanwhile need another check.
+        private var isResolvedLate: Bool {
+            translator.apiServer?.isResolved == false && server.result?.isResolved == true
         }
 
-        init(_ cluster: KubernetesCluster, now: ContinuousClock.Instant) {
+        /// - Parameter former: the session that this one replaces.
+        init(_ cluster: KubernetesCluster, after former: Session?, now: ContinuousClock.Instant) {
             (kubeconfig, isRetired) = (cluster.settings.kubeconfig, cluster.settings.isRetired)
+            server = ServerLookup(known: former?.kubeconfig == kubeconfig ? former?.server.result : nil)
             (translator, nextRetry, nextAnnouncements) = (Translator(tenant: cluster.path.tenant), now, now)
-        }
-
-        deinit { lookup?.cancel() }
-
-        /// In the background, so that DNS timeouts don't delay the translation.
-        func retryLookup(by client: KubernetesClient) {
-            lookup = Task { [weak self] in
-                repeat {
-                    try await Task.sleep(for: KubernetesReconciler.retryInterval)
-                } while (try? await client.configuredServer())?.isResolved != true
-                self?.isResolvedLate.store(true, ordering: .relaxed)
-            }
         }
     }
 
@@ -92,7 +82,7 @@ package struct KubernetesReconciler: Reconciler {
                 ($0.kubeconfig, $0.isRetired) == (settings.kubeconfig, settings.isRetired)
                     && !$0.mustListAgain ? $0 : nil
             }
-            let session = kept ?? Session(cluster, now: pass.now)
+            let session = kept ?? Session(cluster, after: former[tenant], now: pass.now)
             do { try await advance(session, cluster, now: pass.now) } catch { refusal = error }
             if let since = session.failure?.since, pass.now - since >= Self.handOverDelay { onFailure() }
             reportAnnouncers(session, cluster, now: pass.now)
@@ -110,15 +100,18 @@ package struct KubernetesReconciler: Reconciler {
         if session.watch == nil, !session.isRetired {
             do {
                 let client = try await clients.client(of: cluster)
-                let server = try await client.configuredServer()
-                session.translator.apiServer = server
-                if !server.isResolved { session.retryLookup(by: client) }
+                session.server.start(retryInterval: Self.retryInterval, resolve: client.configuredServer) { [runtime] in
+                    runtime.fire(Self.trigger)
+                }
                 session.watch = ResourceWatch(client) { [runtime] in runtime.fire(Self.trigger)
                 }
             } catch { failure = "\(error)" }
         }
         session.failure = failure.map { ($0, session.failure?.since ?? now) }
-        guard session.isRetired || session.watch?.hasListed == true else { return }
+        if session.translator.apiServer == nil { session.translator.apiServer = session.server.result }
+        guard session.isRetired || session.watch?.hasListed == true && session.translator.apiServer != nil else {
+            return
+        }
         let isBetweenRounds = !session.translator.isAmidStages
         session.watch?.deliver(to: &session.translator)
         let isDown = session.watch?.failure != nil
