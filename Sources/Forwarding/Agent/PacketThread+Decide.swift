@@ -81,7 +81,7 @@ extension PacketThread {
         }
         if lacksState, simulator.verdict.outputs.isEmpty {
             // The receiver may have sent a request since the last query. Fragments can't find out by a lookup in its zone.
-            let asksAgain = packet.key.ipFragment == FragmentKind.first
+            let asksAgain = packet.key.ipFragment == FragmentKind.first && repeatBudget.take(now: now)
             if holdsForState(packet, at: port, attempt, asksAgain: asksAgain) { return false }
             // A router must not reset a connection whose rows are only on a host that hasn't replied yet.
             if packet.key.ipProtocol == IPProtocol.tcp, !packet.key.isSYN, !simulator.verdict.packets.isEmpty,

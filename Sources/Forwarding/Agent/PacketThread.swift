@@ -108,6 +108,8 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
     var wantBudget = EventBudget(perSecond: AgentLimits.wantsPerSecond)
     /// The part of it that new sessions at published ports may use. Outsiders must not crowd out the queries of open connections.
     var doubtBudget = EventBudget(perSecond: AgentLimits.wantsPerSecond / 4)
+    /// The part of it that repeats a query for refused fragments, so that one misdirected stream can't use it all.
+    var repeatBudget = EventBudget(perSecond: AgentLimits.wantsPerSecond / 4)
     /// Flows that drop packets because no host knew their connection, with the time of that decision.
     var flowsMissingState: [FlowID: UInt64] = [:]
     /// The same in order of time, with outdated entries of flows that were decided again since.
