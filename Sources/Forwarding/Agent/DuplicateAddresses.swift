@@ -34,7 +34,7 @@ package struct DuplicateAddresses: Sendable {
         for var row in state.displacedLeases.take() {
             if row.ends == 0 { row.ends = now + UInt64(row.lease.seconds) * 1_000_000_000 }
             guard let port = fabric.port(row.port).flatMap({ topology.ports[fabric.path($0)] }) else {
-                state.displacedLeases.park(row)
+                if row.ends > now { state.displacedLeases.putBack(row) }
                 continue
             }
             guard port.host == host else { continue }

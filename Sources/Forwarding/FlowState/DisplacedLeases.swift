@@ -6,8 +6,6 @@ import Wire
 /// Leases that another client's has replaced, as when two sides of a partition leased one address. Their clients don't know.
 package final class DisplacedLeases: Sendable {
     private let rows = Mutex<[LeaseRow]>([])
-    /// Those of deleted ports, which an undo may bring back.
-    private let parked = Mutex<[LeaseRow]>([])
     private static let limit = 4096
 
     func note(_ key: LeaseKey, _ old: LeaseKey.Value?, _ new: LeaseKey.Value?) {
@@ -17,23 +15,18 @@ package final class DisplacedLeases: Sendable {
         rows.withLock { if $0.count < Self.limit { $0.append((key.address, key.bridge, old.lease, old.port, 0)) } }
     }
 
-    /// Keeps a row until ``move(_:)`` gives it a port again.
-    package func park(_ row: LeaseRow) {
-        parked.withLock { $0 = $0.suffix(Self.limit - 1) + [row] }
+    /// Keeps the row of a port that is missing, because an undo may bring the port back. New rows keep half of the room.
+    package func putBack(_ row: LeaseRow) {
+        rows.withLock { if $0.count < Self.limit / 2 { $0.append(row) } }
     }
 
     /// Follows renamed and restored ports.
     package func move(_ ports: [Tag: Tag]) {
-        let restored = parked.withLock { parked in
-            defer { parked.removeAll { ports[$0.port] != nil } }
-            return parked.filter { ports[$0.port] != nil }
-        }
         rows.withLock { rows in
-            rows += restored
             for index in rows.indices { rows[index].port = ports[rows[index].port] ?? rows[index].port }
         }
     }
 
-    /// Returns those since the last call. Only those that were parked have an end.
+    /// Returns those since the last call. Only those that were put back have an end.
     package func take() -> [LeaseRow] { rows.withLock { exchange(&$0, with: []) } }
 }
