@@ -14,7 +14,7 @@ from servers import ROOT, Server, blocks, isolate, page, reaches
 MANUAL = "".join(page(name) for name in glob.glob("docs/*/*.md", root_dir=ROOT))
 # The year begins with the last release, so the network is that of its manual.
 RELEASE = next(line.split()[1] for line in page("RELEASES").splitlines() if line[:1].isdigit())
-NETWORK = dict(blocks(subprocess.check_output(["git", "show", f"{RELEASE}:docs/first-cluster.md"], cwd=ROOT, text=True)))["yaml"]
+NETWORK = dict(blocks(subprocess.check_output(["git", "show", f"{RELEASE}:docs/tutorials/first-cluster.md"], cwd=ROOT, text=True)))["yaml"]
 UPLINK = """
 tenants:
   edge:
