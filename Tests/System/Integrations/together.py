@@ -73,7 +73,19 @@ def upgrade():
           all("kernel datapath" in n1.run(f"selvage status --host n{number}") for number in (1, 2, 3)))
 
 
+def migrate_under_a_connection():
+    try:
+        return while_talking(n3, "docker exec -i client", "vm1", lambda: n2.run("virsh migrate --live vm1 qemu+tcp://192.0.2.1/system tcp://192.0.2.1"))
+    except AssertionError:
+        print(n3.run("""selvage get ports --device acme/web; docker exec client ping -c 3 -w 30 vm1 || true
+            nsenter -n -t $(docker inspect -f '{{.State.Pid}}' client) ss -tinoa"""))
+        print(n1.run("virsh list --all; tail -n 30 /var/log/libvirt/vm1.console; journalctl -u selvage -n 30"))
+        raise
+
+
 def runtimes():
+    # With a nested guest, the hosts stall for longer than the default detection time of tunnel BFD.
+    each(lambda host: host.run("systemctl set-environment SELVAGE_PROBE_MILLISECONDS=2000"), hosts)
     found(hosts)
     n1.run("cat >/etc/containers/containers.conf", documented("how-to/containers.md", "toml"))
     n1.run("cat >/etc/cni/net.d/web.conflist", documented("how-to/containers.md", "json").replace('"bridge"', '"security": "www", "bridge"'))
@@ -92,7 +104,7 @@ def runtimes():
     for name, host, shell in ("Docker", n3, "docker exec -i client sh"), ("podman", n1, "podman exec -i www sh"), ("QEMU", n3, "docker exec -i client nc vm1 23"):
         check(f"{name} reaches all by name, and the virtual address", wait_for(lambda: host.run(shell, pages + "; exit\n").split() == ["hello"] * 4, 120, "pages"))
     refused("the group lets nothing else in", "100% packet loss", 1, lambda: n3.run("docker exec client ping -c 3 -w 5 www"))
-    count = while_talking(n3, "docker exec -i client", "vm1", lambda: n2.run("virsh migrate --live vm1 qemu+tcp://192.0.2.1/system tcp://192.0.2.1"))
+    count = migrate_under_a_connection()
     check(f"the guest migrates under a connection: {count} echoes", ports(n3)["vm1"]["host"] == "n1" and "moved here" in n1.run("journalctl -u selvage"))
     n3.run("selvage attach acme/web; curl -sS -m 30 10.0.1.80; dpkg --purge selvage")
     check("purge takes the datapath along", not re.search(r"^(sel|sv)", n3.run("ip -brief link"), re.MULTILINE))
