@@ -44,6 +44,7 @@ package struct APIClient: Sendable {
     private let selector: NodeSelector
     private let key: String?
     private let timeout: TimeAmount
+    private static let defaultWaitSeconds: Int64 = 10
     /// The limit for bodies that are read into memory. Streamed bodies may have any length.
     package var maxBodyBytes: Int
 
@@ -106,7 +107,7 @@ package struct APIClient: Sendable {
         start.futureResult.whenComplete { [selector] result in
             if ((try? result.get().head.status) ?? .serviceUnavailable) == .serviceUnavailable { selector.reset() }
         }
-        connect(to: target, on: loop, start).whenComplete { result in
+        connect(to: target, on: loop, timeout: timeout(for: query), start).whenComplete { result in
             switch result {
             case .failure(let error): start.fail(ClientError(describing: error, target))
             case .success(let channel):
@@ -125,12 +126,15 @@ package struct APIClient: Sendable {
         }
     }
 
-    private func connect(to target: Target, on loop: any EventLoop, _ start: EventLoopPromise<ResponseHandler.Start>)
-        -> EventLoopFuture<
-            any Channel
-        >
-    {
-        let timeout = timeout
+    /// A node sends nothing while it waits for the others to apply a change. The timeout already covers the default wait.
+    private func timeout(for query: [(String, String)]) -> TimeAmount {
+        let wait = query.first { $0.0 == "waitSeconds" }.flatMap { UInt16($0.1) } ?? 0
+        return timeout + .seconds(max(0, Int64(wait) - Self.defaultWaitSeconds))
+    }
+
+    private func connect(
+        to target: Target, on loop: any EventLoop, timeout: TimeAmount, _ start: EventLoopPromise<ResponseHandler.Start>
+    ) -> EventLoopFuture<any Channel> {
         let bootstrap = ClientBootstrap(group: loop).connectTimeout(.seconds(5))
             .channelInitializer { channel in
                 channel.eventLoop.makeCompletedFuture {

@@ -83,6 +83,17 @@ struct ResponseTests {
         }
     }
 
+    @Test func `a long wait for other nodes extends the timeout`() async throws {
+        try await LoopbackServer.run(timeoutSeconds: 1) {
+            _ = try await $0.connection
+            try await Task.sleep(for: .seconds(2))
+            try await $0.respond(length: 1, sending: 1)
+        } test: { client, _ in
+            let response = try await client.send("POST", "/", query: [("wait", "true"), ("waitSeconds", "300")])
+            #expect(response.body == [7])
+        }
+    }
+
     @Test func `the timeout doesn't run while backpressure suspends reading`() throws {
         let channel = EmbeddedChannel()
         let start = channel.eventLoop.makePromise(of: ResponseHandler.Start.self)
