@@ -143,7 +143,10 @@ extension Supervisor {
                 )
                 .start())
             // The next programs need this one's socket: wait up to 2 s for it.
-            for _ in 0..<200 where program.socket.map({ access($0, F_OK) != 0 }) ?? false { usleep(10_000) }
+            for _ in 0..<200 {
+                if program.socket.map({ access($0, F_OK) == 0 }) ?? true { break }
+                usleep(10_000)
+            }
         }
         world.outsideProcesses[name] = pids
     }

@@ -175,7 +175,10 @@ package final class Supervisor: Sendable {
         let isRouted = world.manifest?.lab?.fabric.isEmpty == false
         if let node = world.nodes.removeValue(forKey: host), node > 0 {
             Glibc.kill(node, isRouted ? SIGKILL : SIGTERM)
-            for _ in 0..<200 where isRouted && RunningProcess(node).name != nil { usleep(5000) }
+            for _ in 0..<200 {
+                if !isRouted || RunningProcess(node).name == nil { break }
+                usleep(5000)
+            }
         }
         try filter(by: world.cuts.filter { $0.from != host && $0.to != host }, &world)
         world.hosts[host] = nil

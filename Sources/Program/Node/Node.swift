@@ -218,7 +218,10 @@ package final class Node: Sendable {
         boundary.releaseAll()
         // The flush guard ends by itself within a second, now that its links are gone.
         for holder in RunningProcess.all where holder.command.last == FlushGuard.subcommand {
-            for _ in 0..<300 where holder.shares("net") { usleep(10_000) }
+            for _ in 0..<300 {
+                if !holder.shares("net") { break }
+                usleep(10_000)
+            }
         }
     }
 

@@ -48,7 +48,10 @@ package struct TunnelKeeper: Sendable {
             output: sockets[0].number, error: sockets[sockets.count - 1].number, ownSession: true)
         let keeper = TunnelKeeper(process: RunningProcess(try spawn.start()))
         // The kernel shows the arguments a moment after it has reported the start.
-        for _ in 0..<endMilliseconds where !keeper.isRunning { usleep(1000) }
+        for _ in 0..<endMilliseconds {
+            if keeper.isRunning { break }
+            usleep(1000)
+        }
         return keeper
     }
 

@@ -42,7 +42,10 @@ package struct BirdKeeper {
     /// Ends BIRD, which withdraws its routes.
     func stop() {
         unlink(files + ".lock")
-        for _ in 0..<300 where isRunning { usleep(10_000) }
+        for _ in 0..<300 {
+            if !isRunning { break }
+            usleep(10_000)
+        }
     }
 
     /// Keeps BIRD running for as long as the result exists.
