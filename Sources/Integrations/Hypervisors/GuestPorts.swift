@@ -45,7 +45,7 @@ package struct GuestPorts: Sendable {
 
     /// - Parameters:
     ///   - ports: all ports of guests, on any host.
-    ///   - nodes: the members of the cluster. A removed host's guests count as deleted.
+    ///   - nodes: the members of the cluster. The guests of other hosts count as stopped.
     ///   - now: monotonic seconds.
     package mutating func steps(
         _ tracker: GuestTracker, ports: [Port], in topology: Topology, nodes: Set<String>, now: Double, timeOfDay: Int64
@@ -275,6 +275,8 @@ package struct GuestPorts: Sendable {
 
     /// The port of a stopped guest as it should be; `nil` to delete it. Only the guest's last host says that it is gone. Any other
     /// host that has the guest contradicts within the retention time, and is responsible from then on.
+    ///
+    /// A host without a node may rejoin, as after a restore, so its guests are gone only when the host is deleted too.
     private func reviewed(_ old: Port, in topology: Topology) -> Port? {
         guard var guest = old.guest else { return old }
         let (exists, isOrphan) = (exists(old, in: topology), !nodes.contains(guest.host))
@@ -282,7 +284,7 @@ package struct GuestPorts: Sendable {
         if exists == true {
             // An inventory from before the deletion proves nothing.
             if guest.deletedAt.map({ $0 < inventoryTime }) ?? isOrphan { (guest.deletedAt, guest.host) = (nil, host) }
-        } else if isOrphan || guest.host == host && exists == false {
+        } else if topology.hosts[guest.host] == nil && isOrphan || guest.host == host && exists == false {
             let since = guest.deletedAt ?? timeOfDay
             let retention = topology.bridges[old.path.device]?.guestRetentionSeconds ?? 0
             if old.owner == GuestNIC.Source.unidentified.rawValue || Int(timeOfDay) - Int(since) >= retention {

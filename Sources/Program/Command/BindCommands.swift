@@ -168,6 +168,11 @@ struct MigrateCommand: ReportingCommand {
                 throw ValidationError(
                     "\(port) is not bound to a host: bind it with selvage bind \(port) \(host) INTERFACE")
             }
+            if resource["guest"] != nil, from != host {
+                throw Complaint(
+                    "\(port) belongs to a guest on a host bridge",
+                    remedy: "migrate the guest with its hypervisor, and the port follows")
+            }
             old = from
             if from != host { resource = resource.merging(["keep": .null, "next": .null, "published": .null]) }
             (resource["host"], resource["interface"]) = (.string(host), .string(interface ?? name))

@@ -45,7 +45,8 @@ final class HostBridgeService: NodeService {
     var controllers: [Controller] {
         [
             Controller(
-                "host-bridges", on: [.linksChanged, .topologyChanged, .rulesChanged], reconciler: GuestReconciler(self)
+                "host-bridges", on: [.linksChanged, .topologyChanged, .rulesChanged, .clusterChanged],
+                reconciler: GuestReconciler(self)
             )
             .with(cooldown: .fixed(.milliseconds(50)))
         ]
