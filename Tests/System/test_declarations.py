@@ -107,3 +107,13 @@ def test_a_container_keeps_its_declaration_without_quorum(lan):
 @scripts(case("Cluster/adoption.py", "declared", "proxmox_defaults", name="guests"))
 def test_guests(script):
     script.run()
+
+
+@mark.long
+def test_commands_say_that_a_declared_workload_is_not_running(lan):
+    lan.build(1)
+    lan.apply(network(workloads={"db": {"security": "web"}}))
+    Container(lan, "app")
+    for command in ("trace", "app", "db", "tcp", "80"), ("trace", "db", "app"), ("reach", "--to", "lan/db"):
+        assert "is declared on shop/lan, but isn't running" in str(pytest.raises(Refused, lan.ask, "n1", *command).value)
+    assert "no such port" in str(pytest.raises(Refused, lan.ask, "n1", "reach", "--to", "other/db").value)

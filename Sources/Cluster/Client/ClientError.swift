@@ -6,6 +6,11 @@ import Wire
 
 /// A failed connection to a node.
 package struct ClientError: ExplainedError, Sendable {
+    /// What helps when a node's certificate is refused, or the node refuses the client's.
+    package static let certificateRemedy =
+        "check the API's port (7421 by default); after a CA rotation or a recovery, pass the new --ca and --cert, "
+        + "or run selvage remote add --replace"
+
     package var explanation: Explanation
     /// Whether the request was sent, so that the server may have acted on it.
     package private(set) var wasSent = false

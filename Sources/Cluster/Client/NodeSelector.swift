@@ -1,5 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import Synchronization
+import TLS
+import Wire
 
 /// Picks one of a cluster's API addresses by probing `/readyz`.
 ///
@@ -40,17 +42,21 @@ final class NodeSelector: Sendable {
             }
             var unready: Int?
             var failures = ""
+            var remedy: String?
             for try await (index, status) in group {
                 switch status {
                 case .success(200): return index
                 case .success: unready = unready ?? index
                 case .failure(let error):
                     let host = targets[index].host
+                    if error is TLSError { remedy = ClientError.certificateRemedy }
                     failures += "\n    " + ("\(error)".contains(host) ? "\(error)" : "\(host): \(error)")
                 }
             }
             guard let unready else {
-                throw ClientError("none of the \(targets.count) addresses can be used:" + failures)
+                var error = ClientError("none of the \(targets.count) addresses can be used:" + failures)
+                error.explanation.remedy = remedy
+                throw error
             }
             return unready
         }

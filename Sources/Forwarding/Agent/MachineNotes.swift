@@ -145,6 +145,6 @@ extension Agent {
         }
         for path in silent.keys { current[path] = nil }
         machines.forget(known.keys.filter { current[$0] == nil })
-        return current.mapValues(\.reason)
+        return current.mapValues { "\($0.reason) (seen in the last minute)" }
     }
 }

@@ -161,7 +161,7 @@ package struct Editor {
         try checkAccess(to: key)
         if let taken = exists(key) ? kind : topology.rival(of: key) {
             throw MachineError(
-                .conflict, name, "a \(taken.words) of this name exists already",
+                .conflict, name, "this \(taken.words) exists already",
                 "change it with selvage set, or choose another name")
         }
         if kind.naming == .ofDevice, topology.routers[key.path] == nil { _ = try find(Bridge.kind, "\(key.path)") }

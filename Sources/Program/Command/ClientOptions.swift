@@ -78,11 +78,7 @@ package struct ClientOptions: ParsableArguments {
             do { return try await body(client) } catch let error as ClientError { failure = error } catch let error
                 as TLSError
             {
-                throw Complaint(
-                    "\(error)",
-                    remedy:
-                        "check the API's port (7421 by default), and that --ca and --cert are newer than the last rotation or recovery"
-                )
+                throw Complaint("\(error)", remedy: "\(ClientError.certificateRemedy)")
             }
         }
         throw failure

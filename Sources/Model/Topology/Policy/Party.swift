@@ -59,7 +59,9 @@ extension Topology {
         if let machine = try? Self.one(name, "port", all.filter { $0.peer == nil }.map { ("\($0.path)", $0) }) {
             return machine
         }
-        return try Self.one(name, "port", all.map { ("\($0.path)", $0) })
+        do { return try Self.one(name, "port", all.map { ("\($0.path)", $0) }) } catch {
+            throw explained(error, name: name, tenant: tenant)
+        }
     }
 
     package func party(named name: String, of tenant: String?) throws(NameProblem) -> Party {
@@ -77,9 +79,26 @@ extension Topology {
             return .port(port.path)
         }
         let devices = bridges.keys.map { ("\($0)", Party.device($0)) }
-        return try Self.one(
-            name, "port, bridge or address",
-            own(devices + ports.values.filter { $0.peer == nil }.map { ("\($0.path)", .port($0.path)) }))
+        let all = own(devices + ports.values.filter { $0.peer == nil }.map { ("\($0.path)", .port($0.path)) })
+        do { return try Self.one(name, "port, bridge or address", all) } catch {
+            throw explained(error, name: name, tenant: tenant)
+        }
+    }
+
+    /// Says so if a name is unknown because its workload isn't running. Patterns don't count: they match typos too.
+    private func explained(_ error: NameProblem, name: String, tenant: String?) -> NameProblem {
+        guard !error.isAmbiguous else { return error }
+        let end = "/" + name.lowercased()
+        let declaring = bridges.values.filter { bridge in
+            tenant ?? bridge.path.tenant == bridge.path.tenant
+                && bridge.workloads.contains { !$0.isPattern && "/\(bridge.path)/\($0.name)".hasSuffix(end) }
+        }
+        guard let bridge = declaring.map(\.path).min() else { return error }
+        return NameProblem(
+            isAmbiguous: false,
+            problem: Problem(
+                name, "is declared on \(bridge), but isn't running, and so has no port",
+                remedy: "start it, or review its settings: selvage describe bridge \(bridge)"))
     }
 
     private static func one<Thing>(_ name: String, _ kind: String, _ all: [(name: String, thing: Thing)])
