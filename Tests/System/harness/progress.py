@@ -8,6 +8,8 @@ import pytest
 from harness.settings import RESULTS
 
 JOURNAL = RESULTS / "progress.txt"
+# pytest prints failures only at the end of a run.
+FAILURES = RESULTS / "failures.txt"
 
 
 def pytest_addoption(parser):
@@ -23,6 +25,9 @@ class Recorder:
     def pytest_runtest_logreport(self, report):
         if not report.passed:
             self.outcomes[report.nodeid] = report.outcome
+        if report.failed:
+            with FAILURES.open("a") as failures:
+                print(report.nodeid, report.longreprtext, report.capstderr, sep="\n", end="\n\n", file=failures)
         if report.failed or report.when == "teardown":
             with JOURNAL.open("a") as journal:
                 print(self.outcomes.get(report.nodeid, "passed"), report.nodeid, file=journal)
@@ -36,6 +41,7 @@ def pytest_configure(config):
     if not config.getoption("rerun"):
         RESULTS.mkdir(parents=True, exist_ok=True)
         JOURNAL.write_text("")
+        FAILURES.unlink(missing_ok=True)
     config.pluginmanager.register(Recorder())
 
 

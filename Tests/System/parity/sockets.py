@@ -6,6 +6,7 @@ import ctypes
 import errno
 import socket
 import struct
+import sys
 
 from cluster import SLOWNESS
 from lan import socket_at
@@ -120,10 +121,17 @@ class Service:
     async def transfer(self, name, sender, receiver, size=100):
         """Sends bytes over a TCP connection, and checks that they arrive intact."""
         data, received = pattern(size), b""
-        async with step(name):
-            await self.loop.sock_sendall(sender, data)
-            while len(received) < size and (part := await self.loop.sock_recv(receiver, size - len(received))):
-                received += part
+        try:
+            async with step(name):
+                await self.loop.sock_sendall(sender, data)
+                while len(received) < size and (part := await self.loop.sock_recv(receiver, size - len(received))):
+                    received += part
+        except Failure as failure:
+            # Tells a connection that is blocked from one that waits for a long retransmission timeout.
+            retransmissions, timeout_us = struct.unpack("2xB5xI", sender.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 12))
+            print(f"{self.case}: {failure} after {len(received)} of {size} bytes, {retransmissions} retransmissions, RTO {timeout_us // 1000} ms",
+                  file=sys.stderr)
+            raise
         if received != data:
             raise Failure(f"{name}: wrong data")
 
