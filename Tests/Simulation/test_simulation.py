@@ -4,7 +4,7 @@ import os
 
 from harness.processes import WHEN_IDLE, run
 from harness.settings import SEED, SIMULATOR, by_depth
-from pytest import mark
+from pytest import mark, param
 
 pytestmark = [mark.sim, mark.background]
 SEEDS = int(os.environ.get("SEEDS", by_depth(500, 20_000)))
@@ -42,6 +42,26 @@ def test_tracking_mode(mode):
 @mark.parametrize("seed", [1220, 1465])
 def test_a_udp_session_is_not_taken_for_an_earlier_one(seed):
     simulate("tracking", "--dense", "--from", seed, "--seeds", 1)
+
+
+def known_defect(seed, reason):
+    return param(seed, marks=mark.xfail(strict=True, reason=reason))
+
+
+@mark.long
+@mark.parametrize("seed", [
+    param(20, id="an-icmp-error-at-another-edge-gets-all-rows"),
+    param(47, id="a-fin-at-another-edge-keeps-the-servers-tuple"),
+    param(245, id="an-unconfirmed-reply-answers-a-fragmented-request"),
+    param(360, id="an-icmp-error-passes-after-a-hand-over"),
+    known_defect(12, "an ICMP error at another edge matches the rows of an earlier connection with the same ports"),
+    known_defect(149, "rows miss a SYN-ACK while the client opens another connection from the same port"),
+    known_defect(174, "a connection that opens just after a flush at its uplink gets no replies"),
+    known_defect(234, "a FIN at another edge overtakes the record of its hand-over, and must be retransmitted"),
+    known_defect(362, "after a flush at the server, a reply matches the rows of a request that has collided"),
+])
+def test_edge_seed(seed):
+    simulate("tracking", "--edges", "--from", 17989140000000 + seed, "--seeds", 1)
 
 
 @mark.long

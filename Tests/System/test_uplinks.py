@@ -3,11 +3,15 @@
 import select
 import signal
 import socket
+import struct
+from itertools import product
 
 import pytest
+from cluster import SLOWNESS
 from harness.waiting import wait_until
+from lan import socket_at
 from pytest import mark
-from server_pool import FAMILIES, exchange
+from server_pool import FAMILIES, PORT, exchange
 from shop import TCP, UDP
 from uplink_site import FLOATING, UPLINKS, VIP, UplinkSite
 
@@ -25,6 +29,42 @@ def test_connections_survive_a_change_of_uplink(lan, exits):
     for uplink in 2, 3, 1:
         site.enter_by(uplink)
         exchange(inbound + outbound)
+
+
+def packet_too_big(family, protocol, source, destination):
+    """The ICMP error about a packet between two socket addresses. The kernel computes the checksum of ICMPv6."""
+    addresses = b"".join(socket.inet_pton(FAMILIES[family], end[0]) for end in (source, destination))
+    number = socket.IPPROTO_TCP if protocol == TCP else socket.IPPROTO_UDP
+    ports = struct.pack("!HH4x", source[1], destination[1])
+    if family == 6:
+        return struct.pack("!BBHIIHBB", 2, 0, 0, 1300, 6 << 28, 1400, number, 64) + addresses + ports
+    header = with_checksum(struct.pack("!BBHHHBBH", 0x45, 0, 1440, 0, 0x4000, 64, number, 0) + addresses, 10)
+    return with_checksum(struct.pack("!BBHI", 3, 4, 0, 1300) + header + ports, 2)
+
+
+def with_checksum(data, offset):
+    checksum = -sum(struct.unpack(f"!{len(data) // 2}H", data)) % 0xFFFF
+    return data[:offset] + struct.pack("!H", checksum) + data[offset + 2:]
+
+
+def test_packet_too_big_reaches_the_server_by_any_uplink(lan):
+    """ECMP hashes an ICMP error by its own header, so it needn't take its connection's uplink."""
+    site = UplinkSite(lan)
+    for family, protocol, uplink in product(FAMILIES, (TCP, UDP), UPLINKS):
+        icmp = socket.IPPROTO_ICMP if family == 4 else socket.IPPROTO_ICMPV6
+        for server, frontend in zip(site.servers, (VIP[family], FLOATING[family]), strict=True):
+            site.enter_by(1)
+            connection = site.connect(frontend, protocol)
+            site.enter_by(uplink)
+            with socket_at(server.place, FAMILIES[family], socket.SOCK_RAW, icmp) as receiver:
+                receiver.settimeout(10 * SLOWNESS)
+                with socket_at(site.client, FAMILIES[family], socket.SOCK_RAW, icmp) as sender:
+                    sender.sendto(packet_too_big(family, protocol, (frontend, PORT), connection.client.getsockname()), (frontend, 0))
+                quote = packet_too_big(family, protocol, (server.addresses[family], PORT), connection.seen)[-16:]
+                while quote not in receiver.recv(999):
+                    pass
+            site.enter_by(1)
+            exchange([connection])
 
 
 def test_replies_find_a_route_when_their_uplink_loses_its_own(lan):

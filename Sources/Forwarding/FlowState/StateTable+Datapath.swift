@@ -144,7 +144,7 @@ extension StateTable {
         entries.learn(key, record, after: after, now: used, &newEntries) == .news ? key.tags(record) : []
     }
 
-    /// Appends the records that another host queries, and the end of one that the query has shown to be outdated.
+    /// Appends the records that another host queries with their rows, and the end of one that the query has shown to be outdated.
     func answer(_ query: EntryQuery, now: UInt64, into out: inout ByteWriter) {
         let before = liveRecord(of: query.tuple, sentBy: query.sender)
         let published = entryQueries.closure?(query) ?? []
@@ -156,6 +156,16 @@ extension StateTable {
         if live == nil, !query.handsOver { keys += published }
         for (index, key) in keys.enumerated() where !keys[..<index].contains(key) {
             entries.write(key, now: now, into: &out)
+            // Without its first row, the other host can't tell which rows its packet needs further on. One that asks for a
+            // hand-over lists them itself.
+            guard !query.handsOver, let record = record(key), record.value.label.isReservation else { continue }
+            for row in record.rows {
+                let key = ConnectionKey(tuple: row.tuple, zone: row.zone)
+                switch row {
+                case .connection: connections.write(connections.match(key, now: now), now, into: &out)
+                case .translation: translations.write(translations.match(key, now: now), now, into: &out)
+                }
+            }
         }
     }
 

@@ -77,12 +77,13 @@ extension ConnectionCollector {
         }
     }
 
-    /// Removes a server's entry that names an earlier owner. The record tells the phase of its successor, which a request doesn't.
+    /// Replaces a server's entry that names an earlier owner. The request alone can't: a datagram doesn't tell that its session
+    /// was answered, and conntrack creates no entry for a FIN.
     func replaceServerEntry(_ request: ConnectionTuple, in zone: UInt16, now: UInt64) {
         tracker.find(request, in: zone, now: now).map(tracker.remove)
         guard let server = view.withLock({ view in view.port(zone).map(view.fabric.trackingID(of:)) }),
             var record = state.liveRecord(of: request.reversed, sentBy: server), record.value.server == server,
-            record.value.phase == .answered
+            [.answered, .open, .closing].contains(record.value.phase)
         else { return }
         record.used = now
         tracker.add(DatapathConnection(server: record, in: zone), now: now)

@@ -39,15 +39,21 @@ extension ConnectionCollector {
     /// `nil` if a reservation's rows have expired, or are still on another host.
     func lifeOfRows(_ entry: DatapathConnection, at port: PortIndex, _ batch: inout Batch) -> ConnectionLife? {
         var rows = record(of: entry, at: port, batch.view)?.rows
-        if case .delivered(let path) = entry.route(from: port, &batch.simulator) { rows = path.rows }
+        var hasSeveralExits = false
+        if case .delivered(let path) = entry.route(from: port, &batch.simulator) {
+            (rows, hasSeveralExits) = (path.rows, batch.view.fabric.isNamedEdge(path.server, hasNAT: false))
+        }
         let row = rows?.first { if case .translation = $0 { true } else { false } } ?? rows?.last
         guard let row, let life = state.life(of: row, now: batch.now) else { return nil }
         let isTranslatedByRows = if case .translation(let use) = row { !use.isLent } else { false }
-        if !isTranslatedByRows, life.phase == .opening, !life.awaitsPacket(isReturn: false) {
-            // An unconfirmed SYN-ACK passes the reservation, but not the rows. The client's ACK tells of it.
+        // Unconfirmed replies pass the reservation, but not the rows. The client's ACK tells of a SYN-ACK. Nothing tells of a
+        // datagram, so assume one.
+        let hasSYNACK = life.phase == .opening && !life.awaitsPacket(isReturn: false)
+        let mayHaveReply = life.phase == .unanswered && hasSeveralExits && !entry.label.isDNS
+        if !isTranslatedByRows, hasSYNACK || mayHaveReply {
             for row in rows ?? [] {
-                _ = state.learn(
-                    row.packet(flags: TCPFlags.ack, isReply: true), now: life.used, newEntries: &batch.entries)
+                let reply = row.packet(flags: hasSYNACK ? TCPFlags.ack : 0, isReply: true)
+                _ = state.learn(reply, now: life.used, newEntries: &batch.entries)
             }
         }
         // After a hand-over, the server's entry may still carry the replies. They pass the reservation, but not the rows.

@@ -239,8 +239,9 @@ extension PacketThread {
                 && (packet.key.ipFragment == FragmentKind.first || packet.key.trackingMatch != nil)
         guard isOwned || isSuspect || isError else { return .nothing }
         let sent = FlowKey(query.tuple, from: packet.key.etherSource, to: packet.key.etherDestination)
-        // An error may come in by any uplink, although its connection hasn't moved.
-        let formerPorts = isError ? [] : formerPorts(of: packet.key, at: port)
+        // ECMP hashes an error differently than its connection, so it may come in by any uplink. Only rows can translate it there.
+        let mayChangePort = !isError || epoch.fabric.ports[Int(port.value)].isRouter
+        let formerPorts = mayChangePort ? formerPorts(of: packet.key, at: port) : []
         query.hints = simulator.ownerHints(
             for: sent, at: port,
             edge: (packet.key.isTrackable ? packet.key.trackingMatch?.label : label(of: query.tuple, at: port))?.edge)
@@ -279,6 +280,12 @@ extension PacketThread {
         if label?.isClient == true { return .nothing }
         guard let label, !label.isReservation else {
             return simulator.verdict.hasBorrowedRows && !isFresh ? .freshRecord : .nothing
+        }
+        // The record of a connection that may leave by several uplinks can name another. Without NAT, any rows are as good.
+        if label.peer == 0, simulator.verdict.edit == nil, !simulator.verdict.outputs.isEmpty,
+            epoch.fabric.isNamedEdge(port, hasNAT: false)
+        {
+            return .nothing
         }
         guard let stored = state.liveRecord(of: query.tuple, sentBy: query.sender), case let record = stored.value
         else {

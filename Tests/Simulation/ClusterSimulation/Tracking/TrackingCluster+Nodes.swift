@@ -215,6 +215,22 @@ extension TrackingCluster {
         return hosts.allSatisfy { $0 === host || newestStamp(on: $0) < own }
     }
 
+    /// The last use of a connection's rows that any host but these knows of.
+    func lastUse(of seen: ConnectionTuple, outside lost: [FlowHost]) -> UInt64? {
+        hosts.filter { host in !lost.contains { $0 === host } }.compactMap(\.node?.table).flatMap { table in
+            table.translations(limit: .max) { $0.reply == seen.reversed }.map(\.life.used)
+                + table.connections(limit: .max) { $0.tuple == seen }.map(\.life.used)
+        }.max()
+    }
+
+    /// Whether any host has a record of the entry at a client's port. Another edge's record may be that of a predecessor.
+    func hasRecord(of tuple: ConnectionTuple, ownedBy client: PortPath) -> Bool {
+        guard let fabric = host(of: client).flatMap({ timers[$0.number]?.fabric }), let port = fabric.port(client)
+        else { return false }
+        let key = EntryKey(owner: fabric.trackingID(of: port), tuple)
+        return hosts.contains { $0.node?.table.record(key) != nil }
+    }
+
     /// Whether the record of a client's entry has another phase than the entry, on any host.
     func hasLaggingRecord(of tuple: ConnectionTuple, at client: PortPath) -> Bool {
         guard let entry = entry(tuple, at: client) else { return false }

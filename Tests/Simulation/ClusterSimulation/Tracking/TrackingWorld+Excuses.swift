@@ -36,13 +36,15 @@ extension TrackingWorld {
             let isOwnedByEntry = cluster.hasEntry(one.tuple, at: one.client)
             // A flush leaves the rows, and a node's crash the kernel's entries.
             if isOwnedByEntry ? keepsEntries || cluster.host(of: one.client) !== host : lost.isEmpty { continue }
-            if cluster.hasCopy(of: one.tuple, arrival, isEntry: isOwnedByEntry, outside: lost) {
+            let lacksOwnRecord = isOwnedByEntry && one.isTCP && !cluster.hasRecord(of: one.tuple, ownedBy: one.client)
+            if !lacksOwnRecord, cluster.hasCopy(of: one.tuple, arrival, isEntry: isOwnedByEntry, outside: lost) {
                 if one.phase.isAnswered, !isOwnedByEntry,
                     !cluster.hasCopy(
                         of: one.tuple, arrival, isEntry: false, outside: lost, isEstablished: true)
                 {
                     connections[index].lostMilestones = one.isTCP ? [.reply, .acknowledgement] : [.reply]
                 }
+                if !isOwnedByEntry { connections[index].lastReplicatedUse = cluster.lastUse(of: seen, outside: lost) }
                 continue
             }
             // Sweeps must have replicated what has been open or in use for long enough.
@@ -77,6 +79,9 @@ extension TrackingWorld {
     }
 
     func excuse(for one: Connection) -> String? {
+        if let use = one.lastReplicatedUse, cluster.now >= use + UInt64(one.phase.seconds) * FlowWorld.second {
+            return "sole copy of its last use lost"
+        }
         guard one.hasLostClaim, let seen = one.seen?.tuple,
             cluster.hosts.contains(where: { cluster.hasRecord(by: $0, contradicting: one.tuple, seen) })
         else { return one.excuse }

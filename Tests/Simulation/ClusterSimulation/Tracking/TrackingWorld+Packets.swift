@@ -60,7 +60,10 @@ extension TrackingWorld {
             var arrivals = send(frames, from: from)
             // A router reports a neighbor as unreachable for three seconds if the network has lost all its solicitations.
             let sent = TrackingCluster.key(of: frames[0]).tuple
-            if !wasSteady || cluster.loss != (0, 0), !arrivals.isEmpty, arrivals.allSatisfy({ $0 == (from, sent) }) {
+            // An ICMP error that finds no connection takes the default route.
+            let isError = ![IPProtocol.tcp, IPProtocol.udp].contains(sent.ipProtocol)
+            let hasReturned = arrivals.allSatisfy { $0.port == from && ($0.tuple == sent || isError) }
+            if !wasSteady || cluster.loss != (0, 0), !arrivals.isEmpty, hasReturned {
                 (arrivals, unsteadyUntil) = ([], max(unsteadyUntil, cluster.now + 300 * FlowWorld.millisecond))
             }
             guard arrivals.isEmpty, !wasSteady || cluster.lost > lost else { return arrivals }

@@ -57,6 +57,8 @@ package final class TrackingWorld {
         var lostMilestones: Set<Milestone> = []
         /// Whether its server's zone was lost before any reply, and with it the knowledge that it has its tuple there.
         var hasLostClaim = false
+        /// The last use that other hosts knew of, if only a lost host had seen its last packet. Uses are replicated rarely.
+        var lastReplicatedUse: UInt64?
         /// Why it may break although its own state has a copy.
         var excuse: String?
 
@@ -264,6 +266,7 @@ package final class TrackingWorld {
         var new = planned
         if !new.edges.isEmpty { new.client = edge(of: new) }
         (new.seen, new.excuse, new.lostMilestones, new.hasLostClaim) = (nil, nil, [], false)
+        new.lastReplicatedUse = nil
         guard new.service == openPort || !isGuarded(new.servers[0]) else {
             return expectNothing(new.tuple, Self.syn, from: new.client, to: new.servers[0])
         }
@@ -336,7 +339,7 @@ package final class TrackingWorld {
             require(cluster.captured.last == wanted, "a capture at \(receiver) saw \(cluster.captured), not \(wanted)")
             counts["captured replies", default: 0] += 1
         }
-        one.lastPacket = cluster.now
+        (one.lastPacket, one.lastReplicatedUse) = (cluster.now, nil)
         if isReply { one.hasLostClaim = false }
         if !one.isTCP {
             if isReply { one.phase = .answered }
@@ -352,7 +355,9 @@ package final class TrackingWorld {
         var one = connections[index]
         guard let (server, seen) = one.seen else { return }
         let isByServer = Bool.random(using: &random) || !one.phase.isAnswered
-        let (sender, receiver) = isByServer ? (returnEdge(of: one) ?? server, one.client) : (one.client, server)
+        // An error has no ports, so ECMP may give it to another edge than its connection.
+        let edge = one.edges.isEmpty ? one.client : one.edges[counts["ICMP errors", default: 0] % one.edges.count]
+        let (sender, receiver) = isByServer ? (returnEdge(of: one) ?? server, one.client) : (edge, server)
         let (quoted, wanted) = isByServer ? (seen, one.tuple) : (one.tuple.reversed, seen.reversed)
         let back = TrackingCluster.key(of: frame(quoted.reversed, Self.ack, from: sender, to: receiver))
         let error = Frame.icmp(
