@@ -53,6 +53,9 @@ for path, route in paths.items():
         if path == "/v1/capture":
             # Each one that is allowed takes a second.
             query = {"port": chance.choice(NAMES[5:]) if statuses else "sql1", "seconds": 1}
+        elif path == "/v1/suggest":
+            # The reply comes when this time is over.
+            query["seconds"] = 1
         question = twin = f"{path}?{urlencode(query)}"
         status, text = ask(question)
         statuses.add(status)
