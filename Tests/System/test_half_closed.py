@@ -5,25 +5,49 @@ import time
 
 from cluster import DATAPATH
 from harness.waiting import wait_until
+from lan import answers
 from parity import sockets
-from pytest import mark
-from shop import TCP
-from uplink_site import VIP, UplinkSite
+from pytest import fixture, mark, param
+from server_pool import PORT, ServerPool
+from shop import TCP, VIP, VM, both, tenant
 
 pytestmark = [mark.cluster, mark.long]
 FIN_WAIT2 = 5
+
+
+@fixture
+def site(lan):
+    site = ServerPool(lan)
+    site.vm = VM(lan, "client", "n1", 1, 11, security="shut")
+    site.client = site.vm.place
+    site.shop["bridges"]["b1"] = tenant([site.vm, *site.servers])["bridges"]["b1"]
+    site.shop["routers"]["gw"]["vips"] += both(address=VIP[4], port=PORT, pool="www")
+    lan.apply({"tenants": {"shop": site.shop}})
+    answers("server", site.client, VIP[4], 8080)
+    return site
 
 
 def tcp_info(end):
     return end.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 8)
 
 
-@mark.xfail(
-    DATAPATH == "kernel", strict=True, raises=TimeoutError,
-    reason="conntrack takes a repeated FIN for the server's, and Selvage keeps closed connections for 3 s instead of Linux's 120")
-def test_a_half_closed_connection_survives_a_retransmitted_fin(lan):
-    site = UplinkSite(lan)
-    site.enter_by(1)
+def silence(site):
+    """For longer than conntrack keeps a connection that was reset."""
+    time.sleep(5)
+
+
+def migration(site):
+    site.vm.migrate(site.lan, "shop/b1/client", "n2")
+    answers("server", site.client, VIP[4], 8080)
+
+
+@mark.parametrize("event", [
+    silence,
+    param(migration, marks=mark.xfail(
+        DATAPATH == "kernel", strict=True, raises=TimeoutError,
+        reason="conntrack takes a repeated FIN for the server's, and closed connections aren't replicated")),
+])
+def test_a_half_closed_connection_survives_a_retransmitted_fin(site, event):
     ordinary, lossy = site.connect(VIP[4], TCP), site.connect(VIP[4], TCP)
     ordinary.client.shutdown(socket.SHUT_WR)
     sockets.start_dropping(lossy.client)
@@ -31,8 +55,7 @@ def test_a_half_closed_connection_survives_a_retransmitted_fin(lan):
     wait_until(lambda: tcp_info(lossy.client)[2] > 0, "the FIN's retransmission")
     lossy.client.setsockopt(socket.SOL_SOCKET, sockets.SO_DETACH_FILTER, 0)
     wait_until(lambda: tcp_info(lossy.client)[0] == FIN_WAIT2, "the FIN's acknowledgment")
-    # The server is silent for longer than a closed connection is kept.
-    time.sleep(5)
+    event(site)
     ordinary.server.send(b"!")
     assert ordinary.client.recv(9) == b"!"
     lossy.client.settimeout(10)

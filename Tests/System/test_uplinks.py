@@ -31,6 +31,26 @@ def test_connections_survive_a_change_of_uplink(lan, exits):
         exchange(inbound + outbound)
 
 
+@mark.long
+@mark.parametrize("family", FAMILIES)
+def test_a_connection_moves_to_the_uplink_of_a_closed_one_with_the_same_ports(lan, family):
+    site = UplinkSite(lan)
+    site.enter_by(1)
+    closed = site.connect(VIP[family], TCP, source_port=30_000)
+    closed.server.close()
+    assert closed.client.recv(9) == b""
+    closed.client.close()
+    site.shop["pools"]["www"]["members"] = [{"workload": "b2/server2"}]
+    site.apply()
+    site.enter_by(3)
+    successor = site.connect(VIP[family], TCP, source_port=30_000)
+    site.await_replication([successor], "n1")
+    # By the time that a later record is there, n1 has acted on this one.
+    site.await_replication([later := site.connect(VIP[family], TCP)], "n1")
+    site.enter_by(1)
+    exchange([successor, later])
+
+
 def packet_too_big(family, protocol, source, destination):
     """The ICMP error about a packet between two socket addresses. The kernel computes the checksum of ICMPv6."""
     addresses = b"".join(socket.inet_pton(FAMILIES[family], end[0]) for end in (source, destination))

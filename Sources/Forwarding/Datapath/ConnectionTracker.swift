@@ -24,8 +24,13 @@ public struct DatapathConnection: Sendable, Equatable {
 
     /// Whether the connection has been silent for so long that frequent sweeps may skip it.
     public func isIdle(now: UInt64) -> Bool {
-        let seconds: UInt64 = phase == .open || phase == .closing ? 10 : 2
-        return !phase.hasEnded && now > used &+ seconds * 1_000_000_000
+        let seconds: UInt64 = phase == .open || phase == .closing ? 10 : phase == .closed ? 1 : 2
+        return phase != .reset && now > used &+ seconds * 1_000_000_000
+    }
+
+    /// Whether the connection has closed, and a crowded table need not keep it any longer.
+    public func isDispensable(now: UInt64) -> Bool {
+        phase == .closed && !label.isReservation && now > used &+ UInt64(TrackingPhase.reset.seconds) * 1_000_000_000
     }
 }
 
@@ -58,4 +63,13 @@ public protocol ConnectionTracker: AnyObject, Sendable {
     ///
     /// - Returns: whether the table and the flows' counters end with this node.
     func retire() -> Bool
+}
+
+extension ConnectionTracker {
+    /// A table that is more than half full keeps closed connections only as long as those that were reset. Otherwise a high
+    /// connection rate would keep the node evicting them.
+    var isCrowded: Bool {
+        let (count, limit) = occupancy
+        return count > limit / 2
+    }
 }

@@ -11,7 +11,7 @@ package final class ClientMoves: Sendable {
     package struct News: Sendable {
         /// This host's entries whose connections other hosts have handed to rows.
         package var takeovers: Set<EntryKey> = []
-        /// TCP connections that servers have accepted through other hosts' edges.
+        /// TCP connections that servers have accepted through other hosts' ports, from clients that may move.
         package var accepted: [EntryKey] = []
         /// UDP sessions that rows have taken from an entry. They count as answered from then on.
         package var handedOver: Set<EntryKey> = []
@@ -101,5 +101,7 @@ package final class ClientMoves: Sendable {
 }
 
 extension EntryRecord {
-    var isAcceptedAtEdge: Bool { hasNamedEdge && (phase == .synReceived || phase == .open) }
+    var isAcceptedAtEdge: Bool {
+        (hasNamedEdge || !traits.contains(.clientOwnsAddress)) && (phase == .synReceived || phase == .open)
+    }
 }

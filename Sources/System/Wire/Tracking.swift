@@ -5,7 +5,9 @@ public enum TrackingPhase: UInt8, Sendable {
     case synSent, synReceived, open
     /// A FIN has passed, but not the last ACK.
     case closing
-    case closed, reset
+    /// Both FINs have passed. The kernel also takes a retransmitted FIN for the second one, so the other end may still send.
+    case closed
+    case reset
     /// UDP.
     case unanswered, answered
 
@@ -22,7 +24,8 @@ public enum TrackingPhase: UInt8, Sendable {
         case .synSent, .synReceived: 60
         case .open: 5 * 86_400
         case .closing: 3600
-        case .closed, .reset: 3
+        case .closed: 60
+        case .reset: 3
         case .unanswered: 30
         case .answered: 180
         }

@@ -73,9 +73,9 @@ class ServerPool:
         connection.reply()
         return connection
 
-    def await_replication(self, connections):
+    def await_replication(self, connections, host="n2"):
         def are_replicated():
-            listed = self.lan.ask("n2", "state", "--host", "n2", "-o", "wide")
+            listed = self.lan.ask(host, "state", "--host", host, "-o", "wide")
             return all(f":{connection.client.getsockname()[1]} " in listed for connection in connections)
 
-        wait_until(are_replicated, "the connections' records on n2", 20 * SLOWNESS, pause=0.2)
+        wait_until(are_replicated, f"the connections' records on {host}", 20 * SLOWNESS, pause=0.2)

@@ -87,6 +87,12 @@ if [ "${TABLE:-}" = own ]; then
     before=$(total simulated)
     quietly does a/one/client many 10.0.1.12 200 || fail "connections fail when the table is half full"
     [ $(($(total simulated) - before)) -lt 100 ] || fail "a half full table moved connections to the slow path"
+    # Linux's own timeouts are 120 seconds, and Selvage's 60 while the table has room.
+    closes_briefly() {
+        quietly does a/one/client many 10.0.1.12 1
+        at h1 conntrack -L -p tcp --dport 80 --state TIME_WAIT 2>/dev/null | awk '$3 <= 3 { found = 1 } END { exit !found }'
+    }
+    eventually 10 closes_briefly || fail "closed connections stay long in a half full table"
     connects() { quietly at a/one/client timeout 1 bash -c ': </dev/tcp/10.0.1.12/80'; }
     is_refused() { ! connects; }
     does h1 scan 127.0.0.1 127.0.0.1 udp 7400

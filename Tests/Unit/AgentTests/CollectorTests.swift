@@ -105,6 +105,15 @@ import Wire
             }
         }
 
+        func close(_ ports: some Sequence<UInt16>, of tenant: String = "t") {
+            for port in ports {
+                for isReply in [false, true] {
+                    send(tuple(port), TCPFlags.fin | TCPFlags.ack, isReply: isReply, of: tenant)
+                }
+                send(tuple(port), of: tenant)
+            }
+        }
+
         /// The source ports of the live records.
         var recorded: [UInt16] { state.records { !$1.phase.hasEnded }.map(\.key.tuple.sourcePort).sorted() }
 
@@ -201,6 +210,29 @@ import Wire
         #expect(host.ports == [1] && host.recorded == [1])
         host.wait(seconds: 2)
         #expect(host.ports.isEmpty)
+    }
+
+    @Test(arguments: [("", 60.0), ("timeouts: { tcpClosing: 200 }", 200)])
+    func `a closed connection keeps its entry, but not its record`(_ settings: String, _ seconds: Double) throws {
+        let host = try Host(settings)
+        host.open([1])
+        host.wait(seconds: 1)
+        host.close([1])
+        host.wait(seconds: seconds - 1)
+        #expect(host.ports == [1] && host.recorded.isEmpty)
+        host.wait(seconds: 31)
+        #expect(host.ports.isEmpty)
+    }
+
+    @Test func `closed connections of any tenant leave a table that is more than half full`() throws {
+        let host = try Host(limit: 1000)
+        host.open(1...300, of: "u")
+        host.close(1...300, of: "u")
+        host.wait(seconds: 10)
+        #expect(host.entries(of: "u").count == 300)
+        host.open(1...250)
+        host.wait(seconds: 1)
+        #expect(host.entries(of: "u").isEmpty && host.ports.count == 250)
     }
 
     @Test func `a quota counts entries, and gives up those that are stale`() throws {

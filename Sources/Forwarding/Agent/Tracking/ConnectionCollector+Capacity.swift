@@ -1,5 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
-// SPDX-License-Identifier: Apache-2.0
 import Datapath
 import Fabric
 import FlowState
@@ -13,7 +12,7 @@ import Wire
 ///
 /// | the table is fuller than | what happens |
 /// |---|---|
-/// | 3/4 | the tenant that holds most loses entries by ``Eviction``, down to 11/16 |
+/// | 3/4 | closed connections go, and the tenant that holds most loses entries by ``Eviction``, down to 11/16 |
 /// | 3/4 after that | tenants with an equal share or more open no connections |
 /// | 7/8 | no tenant does; the rest is for the host's own connections |
 extension ConnectionCollector {
@@ -90,8 +89,12 @@ extension ConnectionCollector {
             var census: [Tag: Int] = [:]
             // Sorting the entries themselves would take longer than the sweep.
             var candidates: [EvictionClass: [DatapathConnection]] = [:]
-            let excess = count - limit / 16 * 11
+            var left = count
             visit(.all, &batch) { entry, batch in
+                if entry.isDispensable(now: now) {
+                    left -= 1
+                    return remove(entry, &batch)
+                }
                 guard let port = batch.view.port(entry.zone) else { return }
                 let tenant = batch.view.owner(of: entry, at: port).tenant
                 census[tenant, default: 0] += 1
@@ -100,15 +103,14 @@ extension ConnectionCollector {
                     candidates[key, default: []].append(entry)
                 }
             }
-            var left = count
             if let largest = census.max(by: { ($0.value, $0.key.bits) < ($1.value, $1.key.bits) })?.key {
                 let classes = candidates.keys.filter { $0.tenant == largest }
                     .sorted { ($0.rank, $0.usedSecond) < ($1.rank, $1.usedSecond) }
-                for entry in classes.compactMap({ candidates[$0] }).joined().prefix(excess) {
+                for entry in classes.compactMap({ candidates[$0] }).joined().prefix(max(0, left - limit / 16 * 11)) {
                     remove(entry, &batch)
                     left -= 1
+                    census[largest, default: 0] -= 1
                 }
-                census[largest, default: 0] -= count - left
                 // Eviction has fallen behind, so the datapath itself drops new connections.
                 if count > limit / 16 * 15 { state.shortages.note(Shortage(.conntrack, of: largest)) }
             }

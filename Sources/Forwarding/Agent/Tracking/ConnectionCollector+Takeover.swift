@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import Datapath
+import Fabric
 import FlowState
 import FlowTables
 import Synchronization
@@ -48,6 +49,30 @@ extension ConnectionCollector {
                     entry.label.isClient, !entry.label.isReservation, entry.phase == .closing
                 else { continue }
                 remove(entry, &batch)
+            }
+        }
+    }
+
+    /// The same for closed entries, which have no records. They would send a successor's packets to their own server.
+    func removeClosedPredecessors(of accepted: [EntryKey], now: UInt64) {
+        if accepted.isEmpty { return }
+        let view = view.withLock { $0 }
+        var zonesByPeer: [Tag: [UInt16]] = [:]
+        var outside: [(zone: UInt16, port: PortIndex)] = []
+        for zone in view.keys.keys {
+            guard let port = view.port(zone) else { continue }
+            if view.fabric.ports[Int(port.value)].isOutside { outside.append((zone, port)) }
+            for peer in view.fabric.failoverPeers(of: port) {
+                zonesByPeer[view.fabric.trackingID(of: peer), default: []].append(zone)
+            }
+        }
+        for key in accepted {
+            let ofVIP = outside.filter { view.fabric.isExternal(key.tuple, at: $0.port) }.map(\.zone)
+            for zone in zonesByPeer[key.owner, default: []] + ofVIP {
+                guard let entry = tracker.find(key.tuple, in: zone, now: now), entry.tuple == key.tuple,
+                    entry.label.isClient, !entry.label.isReservation, entry.phase == .closed
+                else { continue }
+                tracker.remove(entry)
             }
         }
     }

@@ -79,4 +79,14 @@ struct ConntrackTimeouts: Sendable {
 
 extension ConntrackTimeouts {
     fileprivate init(_ phases: [TrackingPhase]) { seconds = phases.map(\.seconds) }
+
+    /// The timeouts while the table ``ConnectionTracker/isCrowded``.
+    var shortened: Self {
+        guard seconds.count > Self.tcpPhases.count, let closed = Self.tcpPhases.firstIndex(of: .closed) else {
+            return self
+        }
+        var timeouts = self
+        timeouts.seconds[closed] = TrackingPhase.reset.seconds
+        return timeouts
+    }
 }

@@ -13,6 +13,7 @@ final class KernelTracker: ConnectionTracker {
     /// For single entries. A sweep has a socket of its own, so that packet threads don't wait for it.
     private let table: Mutex<ConntrackNetlink>
     private let hostTimeouts = Mutex(ConntrackTimeouts.ofHost())
+    private let areTimeoutsShortened = Atomic(false)
 
     private typealias Encoding = ConntrackEncoding
     /// The timeout of a parked entry, counted from its last packet. Linux's limit is 24 days, and no ordinary timeout comes
@@ -23,18 +24,35 @@ final class KernelTracker: ConnectionTracker {
         let table = try ConntrackNetlink()
         hasZones = try table.hasZones()
         do {
-            for family in [AddressFamily.ipv4, .ipv6] {
-                for policy in TimeoutPolicy.allCases {
-                    try table.setTimeouts(
-                        policy.name(family), family, ipProtocol: policy.ipProtocol, seconds: policy.timeouts.seconds)
-                }
-            }
+            try Self.setPolicies(shortened: false, in: table)
         } catch let error as SystemError where error.code == EINVAL {
             // nfnetlink's answer for an unknown subsystem. Parking then keeps entries beyond the host's timeouts.
             TimeoutPolicy.areSupported.store(false, ordering: .relaxed)
         }
         self.table = Mutex(table)
         Self.enlargeDefaultTable()
+    }
+
+    /// Existing entries follow a changed policy from their next packet on.
+    private static func setPolicies(shortened: Bool, in table: ConntrackNetlink) throws {
+        for family in [AddressFamily.ipv4, .ipv6] {
+            for policy in TimeoutPolicy.allCases {
+                let timeouts = shortened ? policy.timeouts.shortened : policy.timeouts
+                try table.setTimeouts(
+                    policy.name(family), family, ipProtocol: policy.ipProtocol, seconds: timeouts.seconds)
+            }
+        }
+    }
+
+    private func adaptTimeouts() {
+        let isCrowded = isCrowded
+        guard TimeoutPolicy.areSupported.load(ordering: .relaxed),
+            isCrowded != areTimeoutsShortened.load(ordering: .relaxed)
+        else { return }
+        DroppedErrors.attempt("the timeout of closed connections doesn't follow the table's load") {
+            try table.withLock { try Self.setPolicies(shortened: isCrowded, in: $0) }
+            areTimeoutsShortened.store(isCrowded, ordering: .relaxed)
+        }
     }
 
     /// A connection between two local ports takes two entries, so Linux's default would hold fewer connections than on a plain
@@ -76,6 +94,7 @@ final class KernelTracker: ConnectionTracker {
 
     func sweep(_ scope: TrackerSweep, now: UInt64, _ body: (DatapathConnection) -> Void) throws {
         hostTimeouts.withLock { $0 = ConntrackTimeouts.ofHost() }
+        adaptTimeouts()
         let flags = scope == .active ? Encoding.client | Encoding.dns | Encoding.idle : 0
         try ConntrackNetlink().walk(mark: Encoding.ownMark | flags & Encoding.client, mask: Encoding.ownMask | flags) {
             entry in

@@ -165,11 +165,12 @@ package final class UserspaceTracker: ConnectionTracker {
     package func sweep(_ scope: TrackerSweep, now: UInt64, _ body: (DatapathConnection) -> Void) {
         // An entry is visited once after it has become idle, so that it can be parked in time.
         let before = scope == .active ? lastSweep.exchange(now, ordering: .relaxed) : now
+        let isCrowded = isCrowded
         for shard in shards {
             let (wanted, expired) = shard.table.withLock { table in
                 var (wanted, expired): ([DatapathConnection], [(key: Key, value: TrackerEntry)]) = ([], [])
                 for (key, entry) in table.entries {
-                    if !entry.isAlive(now) {
+                    if !entry.isAlive(now) || isCrowded && Self.connection(key, entry).isDispensable(now: now) {
                         expired.append((key, entry))
                     } else if scope == .all || entry.label.isClient && !entry.label.isDNS {
                         let connection = Self.connection(key, entry)

@@ -12,7 +12,7 @@ public struct ConnectionLifetimes: Sendable, Equatable {
     /// TCP after a FIN of one side. The other side may still send.
     package var tcpHalfClosed = nanoseconds(.closing)
     /// TCP after a FIN of both sides, or after a reset of an open connection.
-    package var tcpClosing = 60 * second
+    package var tcpClosing = nanoseconds(.closed)
     /// TCP that was reset before it was open.
     package var tcpClosed = 10 * second
     /// UDP and others without an answer.
@@ -36,7 +36,8 @@ public struct ConnectionLifetimes: Sendable, Equatable {
         case .synSent, .synReceived: tcpOpening
         case .open: tcpEstablished
         case .closing: tcpHalfClosed
-        case .closed, .reset: Self.nanoseconds(phase)
+        case .closed: tcpClosing
+        case .reset: Self.nanoseconds(phase)
         case .unanswered: isDNS ? dns : unanswered
         case .answered: isDNS ? dns : udp
         }
