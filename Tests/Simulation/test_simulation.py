@@ -44,21 +44,19 @@ def test_a_udp_session_is_not_taken_for_an_earlier_one(seed):
     simulate("tracking", "--dense", "--from", seed, "--seeds", 1)
 
 
-def known_defect(seed, reason):
-    return param(seed, marks=mark.xfail(strict=True, reason=reason))
-
-
 @mark.long
 @mark.parametrize("seed", [
     param(20, id="an-icmp-error-at-another-edge-gets-all-rows"),
     param(47, id="a-fin-at-another-edge-keeps-the-servers-tuple"),
     param(245, id="an-unconfirmed-reply-answers-a-fragmented-request"),
     param(360, id="an-icmp-error-passes-after-a-hand-over"),
-    known_defect(12, "an ICMP error at another edge matches the rows of an earlier connection with the same ports"),
-    known_defect(149, "rows miss a SYN-ACK while the client opens another connection from the same port"),
-    known_defect(174, "a connection that opens just after a flush at its uplink gets no replies"),
-    known_defect(234, "a FIN at another edge overtakes the record of its hand-over, and must be retransmitted"),
-    known_defect(362, "after a flush at the server, a reply matches the rows of a request that has collided"),
+    param(12, id="an-icmp-error-at-another-edge-ignores-the-rows-of-a-predecessor"),
+    param(155, id="a-servers-icmp-error-ignores-the-record-of-a-predecessor"),
+    param(149, id="a-handshake-counts-although-another-connection-renews-one-row"),
+    param(174, id="a-syn-replaces-the-reservation-of-a-predecessor"),
+    param(234, id="a-fin-at-another-edge-waits-for-the-record-of-its-hand-over"),
+    param(362, id="a-flush-restores-no-reservation-of-a-collided-request"),
+    param(412, id="a-moved-connection-is-not-reset-for-an-ended-predecessor"),
 ])
 def test_edge_seed(seed):
     simulate("tracking", "--edges", "--from", 17989140000000 + seed, "--seeds", 1)

@@ -29,6 +29,15 @@ struct StatefulFlow {
         uses.contains { isOutdated(state.life(of: $0)) } || translations.contains { isOutdated(state.life(of: $0)) }
     }
 
+    /// The flow with only the rows that its counters still describe. Two connections may share one row, as when a NAT gives one of
+    /// them the tuple that the other has before it.
+    func withoutOutdatedRows(_ state: StateTable) -> StatefulFlow {
+        var current = self
+        current.uses.removeAll { isOutdated(state.life(of: $0)) }
+        current.translations.removeAll { isOutdated(state.life(of: $0)) }
+        return current
+    }
+
     /// Whether a newer connection has begun on the same ports.
     func isSuperseded(_ state: StateTable) -> Bool {
         uses.contains { state.life(of: $0)?.created ?? 0 > made }
@@ -149,10 +158,13 @@ extension PacketThread {
         let statistics = flows[slot].statistics
         guard flow.hasNews(statistics) else { return }
         var newEntries = NewLogEntries()
-        if !flow.isOutdated(state) {
-            reportUse(of: flow, statistics, flags: statistics.tcpFlags & ~flow.flags, &newEntries)
-        } else if flow.showsAcknowledgement(statistics, state) {
+        let isOutdated = flow.isOutdated(state)
+        if isOutdated, flow.showsAcknowledgement(statistics, state) {
             reportUse(of: flow, statistics, flags: TCPFlags.ack, &newEntries)
+        } else {
+            reportUse(
+                of: isOutdated ? flow.withoutOutdatedRows(state) : flow, statistics,
+                flags: statistics.tcpFlags & ~flow.flags, &newEntries)
         }
         if !newEntries.isEmpty { epoch.replication?.replicate(newEntries, first: [], now: now) }
     }

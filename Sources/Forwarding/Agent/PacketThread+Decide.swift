@@ -48,7 +48,8 @@ extension PacketThread {
         let hasDoubtfulRows = doubtsRows(packet.key, at: port)
         let isMoving = !simulator.verdict.missed.isEmpty && awaitsFormerOwner(packet, at: port, attempt)
         guard isMoving || consultTracker(packet, at: port, attempt, thread) else { return true }
-        if !simulator.verdict.missed.isEmpty { refuseIfEnded(packet, at: port, thread) }
+        // An ended connection has no record, so one that moves is a later one with the same tuple.
+        if !isMoving, !simulator.verdict.missed.isEmpty { refuseIfEnded(packet, at: port, thread) }
         let need = isMoving ? .handOver : consultOwner(packet, at: port, attempt, isDoubted: hasDoubtfulRows)
         let isDoubted = doubtNewTranslations(at: port) || hasDoubtfulRows && doubtsRows(packet.key, at: port)
         // Learn nothing from such a packet yet: it may be part of a connection that another host knows.

@@ -181,7 +181,9 @@ extension ConnectionCollector {
                     entries.append(DatapathConnection(server: record, in: zone))
                 }
             }
-            entries += reservations(for: state.sourcePreservingTranslations(), in: Set(zones.keys), &batch)
+            // Unanswered rows may be left over from a request that collided with a connection whose record is yet to come.
+            let rows = state.sourcePreservingTranslations().filter { !isEarly || $0.life.isAnswered }
+            entries += reservations(for: rows, in: Set(zones.keys), &batch)
             var taken: Set<Tag> = []
             for entry in entries {
                 let tuples = [entry.tuple, entry.translated.reversed].map {

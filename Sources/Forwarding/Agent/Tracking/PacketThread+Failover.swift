@@ -46,10 +46,11 @@ extension PacketThread {
         else { return false }
         let phase = state.life(of: use)?.phase
         let isEnding = (key.trackingMatch == nil || use.changesEdge) && (phase == .closing || phase == .closed)
-        let successor = state.liveRecord(of: use.original, in: use.zone)
-        let hasSuccessor =
-            successor?.value.isOwnedByEntry == true && successor?.used ?? 0 > state.life(of: use)?.used ?? 0
-        guard isEnding || hasSuccessor else { return false }
+        let owned = state.liveRecord(of: use.original, in: use.zone).flatMap { $0.value.isOwnedByEntry ? $0 : nil }
+        let hasSuccessor = owned?.used ?? 0 > state.life(of: use)?.used ?? 0
+        // The rows of a hand-over may overtake its record, which the server's zone needs to accept the request.
+        let awaitsRecord = key.trackingMatch == nil && owned?.rows.first.flatMap { state.life(of: $0, now: now) } != nil
+        guard isEnding || hasSuccessor || awaitsRecord else { return false }
         for use in simulator.verdict.translations { simulator.noteMissing(.translation(use.original, zone: use.zone)) }
         return true
     }

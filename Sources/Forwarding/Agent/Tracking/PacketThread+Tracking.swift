@@ -277,7 +277,19 @@ extension PacketThread {
         ofError packet: borrowing UpcallPacket, about query: EntryQuery, at port: PortIndex, isFresh: Bool
     ) -> OwnerNeed {
         let label = label(of: query.tuple, at: port)
+        // Rows may be those of an earlier connection, whose successor has an entry at another edge.
+        if !isFresh, label.map({ $0.isClient && $0.isReservation }) ?? true,
+            epoch.fabric.isNamedEdge(port, hasNAT: false) || epoch.fabric.isExternal(query.tuple, at: port)
+        {
+            return .freshRecord
+        }
         if label?.isClient == true { return .nothing }
+        // Rows carry this server's replies. The record may be that of an earlier connection, whose end no sweep has seen.
+        if label?.isReservation == true, simulator.verdict.hasBorrowedRows {
+            simulate(packet, at: port, borrowing: [])
+            if simulator.verdict.missed.isEmpty, !simulator.verdict.outputs.isEmpty { return .nothing }
+            simulate(packet, at: port)
+        }
         guard let label, !label.isReservation else {
             return simulator.verdict.hasBorrowedRows && !isFresh ? .freshRecord : .nothing
         }
@@ -307,11 +319,16 @@ extension PacketThread {
             guard let rival = state.rivalRecord(of: query.tuple, sentBy: query.sender),
                 rival.value.claimant == label.claimant
             else { return .record }
-            simulator.rowsOfError = rival.rows
-            simulate(packet, at: port)
-            simulator.rowsOfError = nil
+            simulate(packet, at: port, borrowing: rival.rows)
         }
         return isFresh ? .nothing : .freshRecord
+    }
+
+    /// Simulates an ICMP error with other rows than those of its connection's record.
+    private func simulate(_ packet: borrowing UpcallPacket, at port: PortIndex, borrowing rows: [PathRow]) {
+        simulator.rowsOfError = rows
+        simulate(packet, at: port)
+        simulator.rowsOfError = nil
     }
 
     /// Reserves the tuples of the last simulated packet in its client's zone, if it needs that and lacks it.

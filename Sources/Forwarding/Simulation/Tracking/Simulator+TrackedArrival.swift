@@ -144,10 +144,14 @@ extension Simulator {
         let isPlain = pass.kind == .edge && !EdgeHeader(key.etherSource).hasNAT
         if pass.kind == .edge { verdict.mask.include(.trackedTarget) }
         var tracking = Tracking(isPermanent: pass.kind != .edge)
+        var continuesRows = false
+        if isPlain, label?.isReservation == true {
+            readFlags()
+            continuesRows = !key.isSYN
+        }
         // Both ends have a client's entry if they open a connection at once.
         let isOwn = label.map {
-            $0.isClient
-                ? pass.kind == .request || pass.kind == .edge : $0.claimant == sender || isPlain && $0.isReservation
+            $0.isClient ? pass.kind == .request || pass.kind == .edge : $0.claimant == sender || continuesRows
         }
         if isOwn != true {
             if state.isRestoring(record.tunnelKey) { return awaitRestore(of: port) }

@@ -61,6 +61,10 @@ extension TrackingWorld {
         if !one.isTCP, !cluster.hasCopy(of: one.tuple, seen, isEntry: isEntry, outside: others) {
             one.excuse = "moved before its replication"
         }
+        // The new edge's datapath takes the packet for one of the earlier connection, until a record tells its node otherwise.
+        if one.isTCP, cluster.now < one.opened + FlowWorld.second, cluster.hasEntry(one.tuple, at: edge) {
+            one.excuse = "moved to its predecessor's entry in its first second"
+        }
         say("! rehash: \(one.tuple) from \(old.name)")
         counts["rehashes", default: 0] += 1
         one.client = edge
