@@ -44,6 +44,8 @@ def compare_with_linux(lan, cases):
     plans, found = plans_of(cases), {}
     with built(LinuxSite(plans)) as linux, built(SelvageSite(plans, lan)) as selvage:
         references, records = experiment.run_on(linux, selvage)
+        # A failed test shows this output. The counters tell where a lost packet went.
+        print(*(lan.ask(host, "datapath") for host in ("n1", "n2", "n3")), lan.ask("n1", "observe", "--dropped"), sep="\n")
         for plan in plans:
             expected, actual = references[plan].outcomes, records[plan].outcomes
             assert expected["short", "before"] == "ok", f"the reference doesn't work: {plan.case}"

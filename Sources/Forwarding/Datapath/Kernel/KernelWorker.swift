@@ -14,8 +14,8 @@ enum KernelLimits {
     static let window = 256
     /// Upcalls that one port may have in a window if other ports have some too.
     static let perPort = 64
-    /// Full windows in a row that are served whole. A burst is no flood, and Linux queues a thousand packets too.
-    static let burstWindows = 4
+    /// Time after a flood's last full window until the next full one counts as a mere burst again.
+    static let floodNanoseconds: UInt64 = 1_000_000_000
     /// Windows served before the thread checks for wake-ups and the time.
     static let roundsBetweenPolls = 16
     /// Size of the largest upcall, bytes: 64 KiB of packet and its attributes.
@@ -53,7 +53,7 @@ final class KernelWorker: DatapathThread, @unchecked Sendable {  // other thread
     var handler: (any UpcallHandler)?
 
     private var schedule = WakeSchedule()
-    private var fullWindows = 0
+    private var floodEnd: UInt64 = 0
     private var requests: MessageBuffer
     private let memory: UnsafeMutableRawPointer
     private let messages: UnsafeMutablePointer<cl_message>
@@ -147,7 +147,6 @@ final class KernelWorker: DatapathThread, @unchecked Sendable {  // other thread
             count += got
             if got < wanted { break }
         }
-        fullWindows = count == KernelLimits.window ? fullWindows + 1 : 0
         guard count > 0 else { return false }
         upcalls.add(UInt64(count), ordering: .relaxed)
         serve(count)
@@ -155,8 +154,24 @@ final class KernelWorker: DatapathThread, @unchecked Sendable {  // other thread
         return true
     }
 
-    /// Serves a window of upcalls in order of arrival. If the thread falls behind and several ports have upcalls, none gets more than its share. The excess of
-    /// a flooding port is dropped here, where it costs almost nothing.
+    /// Returns whether there is a flood. It begins once the socket is half full: a shorter queue only delays packets, however
+    /// long it lasts.
+    private func noteFullWindow() -> Bool {
+        let now = cl_monotonic_ns()
+        guard now < floodEnd || isSocketHalfFull else { return false }
+        floodEnd = now + KernelLimits.floodNanoseconds
+        return true
+    }
+
+    private var isSocketHalfFull: Bool {
+        var memory: (used: UInt32, limit: UInt32) = (0, 0)
+        var size = socklen_t(MemoryLayout.size(ofValue: memory))
+        let result = getsockopt(upcallSocket.descriptor, SOL_SOCKET, 55, &memory, &size)  // SO_MEMINFO
+        return result != 0 || memory.used > memory.limit / 2
+    }
+
+    /// Serves a window of upcalls in order of arrival. In a flood, no port gets more than its share if several have upcalls. The
+    /// excess is dropped here, where it costs almost nothing.
     private func serve(_ count: Int) {
         var perPort: [UInt32: Int] = [:]
         var parsed: [(key: FlowKey, cookie: UInt64, packet: UnsafeMutableRawBufferPointer)] = []
@@ -166,7 +181,7 @@ final class KernelWorker: DatapathThread, @unchecked Sendable {  // other thread
             parsed.append(upcall)
             perPort[upcall.key.inPort, default: 0] += 1
         }
-        let isShared = perPort.count > 1 && fullWindows > KernelLimits.burstWindows
+        let isShared = count == KernelLimits.window && noteFullWindow() && perPort.count > 1
         var served: [UInt32: Int] = [:]
         for upcall in parsed {
             // A window of floods may take longer than the BFD interval.
