@@ -25,7 +25,7 @@ def test_short(script):
 @scripts(
     case(RUN, "peer", *CONTRACTS, name="peer"),
     case(RUN, "helm", *CONTRACTS, "--control-planes=3", name="helm"),
-    case(RUN, "helm", *CONTRACTS, "--set=encrypt=true", name="encrypted"),
+    case(RUN, "helm", *CONTRACTS, "--control-planes=3", "--set=encrypt=true", name="encrypted"),
     case(RUN, "helm", "test_random_policies.py", name="random_policies"),
     case(RUN, "helm", "test_lifecycle.py", "--control-planes=3", name="lifecycle"),
     case(RUN, "helm", "test_chart.py", "test_availability.py", name="availability"),
