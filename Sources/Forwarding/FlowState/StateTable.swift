@@ -285,7 +285,7 @@ package final class StateTable: FlowStateView {
     }
 
     private func learn(_ choice: BalanceChoice, _ now: UInt64, _ newEntries: inout NewLogEntries) -> LearnOutcome {
-        translations.state.withLock { $0.turns[choice.pool, default: 0] &+= 1 }
+        translations.state.withLock { $0.turns[choice.rotation, default: 0] &+= 1 }
         return keepAffinity(choice, now: now, newEntries: &newEntries)
     }
 

@@ -13,7 +13,7 @@ final class TranslationRows: TrackedRows {
         let seed: UInt64
         var now: UInt64 = 0
         var fragments = FirstFragments()
-        /// Connections that this host balanced, by pool.
+        /// Connections that this host balanced, by pool and family.
         var turns: [Tag: UInt64] = [:]
 
         /// Counter for round robin. The seed makes each host start at a different member.

@@ -24,8 +24,8 @@ package protocol FlowStateView: AnyObject, Sendable {
     func loan(for request: SourceRequest) -> PortLoan?
     /// Tuple of a packet's first fragment in a router.
     func fragment(_ name: FragmentName, zone: Tag) -> ConnectionTuple?
-    /// Number of turns that a pool has taken on this host, plus a start value that differs by host.
-    func turn(of pool: Tag) -> UInt64
+    /// Number of turns that a pool's rotation has taken on this host, plus a start value that differs by host.
+    func turn(of rotation: Tag) -> UInt64
     /// Number of connections that a router redirects to a pool member.
     func connections(to address: IPAddress, port: UInt16, ipProtocol: UInt8, zone: Tag) -> Int
     /// Whether a router has noted connections to a machine's own address.

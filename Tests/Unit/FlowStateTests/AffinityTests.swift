@@ -100,7 +100,10 @@ private func balanced(
         hosts.learn(0, balanced("198.51.100.7", 1, member: 5, seconds: 0))
         hosts.learn(0, balanced("198.51.100.7", 1, member: 5, seconds: 0))
         hosts.learn(0, balanced("198.51.100.7", 1, member: 5, isNew: false))
+        let firstOfIPv6 = table.turn(of: .rotation(of: pool, .ipv6))
+        hosts.learn(0, balanced("2001:db8::7", 1, member: 5, seconds: 0))
         #expect(table.turn(of: pool) == first + 1)
+        #expect(table.turn(of: .rotation(of: pool, .ipv6)) == firstOfIPv6 + 1)
         #expect(table.member(of: address("198.51.100.7"), pool: pool) == nil)
         #expect(table.turn(of: pool) != hosts.hosts[1].table.turn(of: pool), "hosts begin at places of their own")
     }

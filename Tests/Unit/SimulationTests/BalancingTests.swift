@@ -215,6 +215,20 @@ import Wire
         for start in 0...12 { #expect(order[start..<start + 4].count { $0 == heavy } == 2, "\(order)") }
     }
 
+    @Test func `clients that alternate between the families reach all members of each`() throws {
+        let servers = ["10.0.1.11", "10.0.1.12", "fd00:1::11", "fd00:1::12"]
+        let list = servers.map { "{ address: \"\($0)\" }" }.joined(separator: ", ")
+        let host = try host("{ members: [\(list)] }")
+        var reached: Set<IPAddress> = []
+        for port in UInt16(2000)..<2002 {
+            reached.insert(ask(host, port).key.ipDestination)
+            let syn = host.packet(
+                tcp, "t/out/client", "2001:db8::99", port, "2001:db8::10", 80, via: "t/gw/out", flags: 2)
+            reached.insert(host.carry(syn, at: "t/out/client").key.ipDestination)
+        }
+        #expect(reached == Set(servers.map(address)))
+    }
+
     @Test func `the member with the fewest connections gets the next, whoever came and went`() throws {
         let state = TableState()
         let two = try host(members(2, "least-connections"), state)

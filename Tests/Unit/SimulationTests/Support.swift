@@ -223,7 +223,7 @@ final class TableState: FlowStateView {
             if outcome == .new, let balance = use.balance { learn(.balance(balance)) }
         case .loan: break
         case .balance(let balance):
-            turns.withLock { $0[balance.pool, default: 0] += 1 }
+            turns.withLock { $0[balance.rotation, default: 0] += 1 }
             if balance.seconds > 0 {
                 members.withLock { $0[.neighbor(balance.client, port: balance.pool)] = balance.member }
             }

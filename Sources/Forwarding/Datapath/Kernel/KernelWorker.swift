@@ -163,10 +163,13 @@ final class KernelWorker: DatapathThread, @unchecked Sendable {  // other thread
         return true
     }
 
+    /// `SO_MEMINFO`.
+    private static let memoryInfoOption: Int32 = 55
+
     private var isSocketHalfFull: Bool {
         var memory: (used: UInt32, limit: UInt32) = (0, 0)
         var size = socklen_t(MemoryLayout.size(ofValue: memory))
-        let result = getsockopt(upcallSocket.descriptor, SOL_SOCKET, 55, &memory, &size)  // SO_MEMINFO
+        let result = getsockopt(upcallSocket.descriptor, SOL_SOCKET, Self.memoryInfoOption, &memory, &size)
         return result != 0 || memory.used > memory.limit / 2
     }
 

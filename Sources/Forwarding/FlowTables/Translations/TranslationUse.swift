@@ -85,7 +85,7 @@ extension Tag {
 
 /// Pool member chosen for a connection, and what to remember when the connection begins.
 package struct BalanceChoice: Sendable, Hashable {
-    /// The pool in its router. The choice takes one of its turns.
+    /// The pool in its router.
     package var pool: Tag
     /// See ``PoolMember/identity``.
     package var member: UInt64
@@ -98,6 +98,17 @@ package struct BalanceChoice: Sendable, Hashable {
         self.member = member
         self.client = client
         self.seconds = seconds
+    }
+
+    /// The round robin in which the choice takes a turn.
+    package var rotation: Tag { .rotation(of: pool, client.family) }
+}
+
+extension Tag {
+    /// The round robin of a pool's members of one family. With a shared one, clients that alternate between the families would
+    /// skip members.
+    package static func rotation(of pool: Tag, _ family: AddressFamily) -> Tag {
+        family == .ipv4 ? pool : Tag(bits: ~pool.bits)
     }
 }
 

@@ -180,7 +180,7 @@ extension Simulator {
         }
         switch pool.algorithm {
         case .roundRobin:
-            let turn = state.turn(of: own)
+            let turn = state.turn(of: .rotation(of: own, key.ipSource.family))
             let member = pool.members[Int(pool.turns[Int(turn % UInt64(pool.turnCount))])]
             return (member, "round robin", mix(turn | 1 << 63, own.bits))
         case .sourceHash:
