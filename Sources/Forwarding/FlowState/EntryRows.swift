@@ -32,7 +32,7 @@ extension EntryKey: LearnedKey {
             Self.secondaryKey(ofReplies: value.translated.reversed, to: owner),
         ]
         for row in value.path.rows(after: tuple) {
-            let request = Self.secondaryKey(of: row.tuple, in: row.zone)
+            let request = Self.secondaryKey(of: row.tuple, in: row.zone, isTranslated: row.tuple != tuple)
             if !keys.contains(request) { keys.append(request) }
             if case .translation(let use) = row { keys.append(Self.secondaryKey(of: use.reply, in: use.zone)) }
         }
@@ -40,8 +40,10 @@ extension EntryKey: LearnedKey {
     }
 
     /// Finds a connection whose client has moved to another port: by its requests, or by replies that a router translates.
-    static func secondaryKey(of tuple: ConnectionTuple, in device: Tag) -> UInt64 {
-        Tag.entry(tuple, sentBy: device).bits
+    ///
+    /// - Parameter isTranslated: whether a NAT has given requests this tuple. Another connection may arrive with the same one.
+    static func secondaryKey(of tuple: ConnectionTuple, in device: Tag, isTranslated: Bool = false) -> UInt64 {
+        Tag.entry(tuple, sentBy: device).bits &+ (isTranslated ? 1 : 0)
     }
 
     static func secondaryKey(ofReplies tuple: ConnectionTuple, to owner: Tag) -> UInt64 {

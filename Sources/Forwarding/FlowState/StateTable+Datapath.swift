@@ -105,9 +105,12 @@ extension StateTable {
         return row.map(StoredRecord.init)
     }
 
-    /// The live record of a connection whose packets reach a device with this tuple.
+    /// The live record of a connection whose packets reach a device with this tuple, preferably without a NAT before it.
     package func liveRecord(of tuple: ConnectionTuple, in device: Tag) -> StoredRecord? {
-        entries.entry(secondaryKey: EntryKey.secondaryKey(of: tuple, in: device)).map(StoredRecord.init)
+        let row =
+            entries.entry(secondaryKey: EntryKey.secondaryKey(of: tuple, in: device))
+            ?? entries.entry(secondaryKey: EntryKey.secondaryKey(of: tuple, in: device, isTranslated: true))
+        return row.map(StoredRecord.init)
     }
 
     /// Another live record whose requests reach a connection's first device with the same tuple.

@@ -86,8 +86,10 @@ package final class StateTable: FlowStateView {
             clientMoves.noteRecord(key, from: old, to: new)
         }
         ended.hasRecord.set { [unowned entries] row in
-            let found = entries.entry(secondaryKey: EntryKey.secondaryKey(of: row.tuple, in: row.zone))
-            return found.map(StoredRecord.init)?.reservedRows.contains(row) == true
+            [false, true].contains { isTranslated in
+                let key = EntryKey.secondaryKey(of: row.tuple, in: row.zone, isTranslated: isTranslated)
+                return entries.entry(secondaryKey: key).map(StoredRecord.init)?.reservedRows.contains(row) == true
+            }
         }
     }
 

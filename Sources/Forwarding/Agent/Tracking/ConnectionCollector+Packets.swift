@@ -54,12 +54,12 @@ extension ConnectionCollector {
             }
             return !entry.phase.hasEnded
         }
+        noticeFlush(now: now)
+        // Only the barrier learns of young connections, and whether a record is still current. The second lookup waits for it.
+        if view.withLock({ $0.keys[zone] }).map(state.isRestoring) == true { return true }
         guard var wanted, !omissions.contains(wanted.label.isClient ? .clientRestore : .serverRestore) else {
             return false
         }
-        noticeFlush(now: now)
-        // Only the barrier learns whether the record is still current. The second lookup waits for it.
-        if view.withLock({ $0.keys[zone] }).map(state.isRestoring) == true { return true }
         wanted.used = now
         if wanted.phase.isHalfOpen, key.tcpFlags & TCPFlags.syn == 0 { wanted.phase = .open }
         return tracker.add(wanted, now: now)

@@ -101,6 +101,13 @@ extension PacketThread {
         return ports.filter { !simulator.has(key.ipSource, $0) }
     }
 
+    /// The record of a connection that an entry of one of a port's failover peers owns.
+    func recordAtOtherEdge(of tuple: ConnectionTuple, than port: PortIndex) -> StoredRecord? {
+        epoch.fabric.failoverPeers(of: port)
+            .compactMap { state.record(EntryKey(owner: epoch.fabric.trackingID(of: $0), tuple)) }
+            .first { $0.value.isOwnedByEntry && !$0.value.phase.hasEnded }
+    }
+
     /// The record of the last simulated packet's connection, if the entry of another port owns it.
     private func movedConnection(of key: FlowKey, at port: PortIndex) -> StoredRecord? {
         guard epoch.tracking.hasRecords, !key.isSYN else { return nil }

@@ -232,9 +232,13 @@ extension PacketThread {
         if attachment == .remote, packet.key.isTrackable || !lacksState { query.handsOver = false }
         let record = query.handsOver ? state.liveRecord(of: query.tuple, sentBy: query.sender) : nil
         let isOwned = record?.value.isOwnedByEntry == true
+        // A connection that changes its edge during the handshake has no record yet.
+        let mayHaveMoved =
+            packet.key.ipProtocol == IPProtocol.tcp && simulator.verdict.beginsConnection
+            && epoch.fabric.isNamedEdge(port, hasNAT: false)
         // A datagram that rows let through usually begins its connection.
         let isSuspect =
-            isDoubted || lacksState || picksUp(packet.key) || answersUnknownSYN(packet.key)
+            isDoubted || mayHaveMoved || lacksState || picksUp(packet.key) || answersUnknownSYN(packet.key)
             || !simulator.verdict.missed.isEmpty
                 && (packet.key.ipFragment == FragmentKind.first || packet.key.trackingMatch != nil)
         guard isOwned || isSuspect || isError else { return .nothing }
@@ -261,7 +265,7 @@ extension PacketThread {
         } else if isError {
             need = self.need(ofError: packet, about: query, at: port, isFresh: attempt.hasQueried)
         } else if query.handsOver, !simulator.verdict.missed.isEmpty, !attempt.hasQueried,
-            label(of: query.tuple, at: port) != nil
+            mayHaveMoved || label(of: query.tuple, at: port) != nil
         {
             need = .freshRecord
         }
@@ -290,6 +294,10 @@ extension PacketThread {
             if simulator.verdict.missed.isEmpty, !simulator.verdict.outputs.isEmpty { return .nothing }
             simulate(packet, at: port)
         }
+        // The edge that owns the connection hasn't handed it over, because its port is moving or its host is down.
+        if label == nil, isFresh, let owned = recordAtOtherEdge(of: query.tuple, than: port) {
+            simulate(packet, at: port, borrowing: owned.rows)
+        }
         guard let label, !label.isReservation else {
             return simulator.verdict.hasBorrowedRows && !isFresh ? .freshRecord : .nothing
         }
@@ -314,11 +322,13 @@ extension PacketThread {
         let isHandedOver =
             record.label.isReservation && record.phase != .unanswered
             && (record.delivered == stored.key.tuple || simulator.verdict.edit != nil)
-        if !isHandedOver, !isPlain, record.claimant != label.claimant {
-            // An owner that has missed its connection's end keeps the record alive.
-            guard let rival = state.rivalRecord(of: query.tuple, sentBy: query.sender),
-                rival.value.claimant == label.claimant
-            else { return .record }
+        // An owner that has missed its connection's end keeps the record alive.
+        let rival = state.rivalRecord(of: query.tuple, sentBy: query.sender).flatMap {
+            $0.value.claimant == label.claimant ? $0 : nil
+        }
+        let isSuperseded = record.label.isReservation && rival.map { $0.stamp > stored.stamp } == true
+        if isSuperseded || !isHandedOver && !isPlain && record.claimant != label.claimant {
+            guard let rival else { return .record }
             simulate(packet, at: port, borrowing: rival.rows)
         }
         return isFresh ? .nothing : .freshRecord

@@ -32,6 +32,17 @@ extension TrackingWorld {
         }
     }
 
+    /// A connection with the tuple that the NAT has given to an open one of the same outside client.
+    func directTwin() -> Connection? {
+        let translated = connections.filter {
+            $0.client.isUplink && $0.service == openPort && $0.seen?.tuple.destination != $0.tuple.destination
+        }
+        guard let other = translated.randomElement(using: &random), let seen = other.seen else { return nil }
+        var twin = Connection(client: other.client, tuple: seen.tuple, servers: [seen.port], service: other.service)
+        twin.edges = other.edges
+        return twin
+    }
+
     func edge(of one: Connection) -> PortPath {
         one.edges[Int(one.tuple.directedHash(upstream.seed) >> 32) % one.edges.count]
     }

@@ -254,6 +254,7 @@ package final class TrackingWorld {
         {
             new = plan(from: other.client, port: openPort, like: other.tuple)
         }
+        if hasEdges, pick(0..<8) == 0, let twin = directTwin() { new = twin }
         // A client's own stack uses no tuple twice. Nobody can tell when a UDP session has ended.
         let rivals = connections + finished.filter { !$0.isTCP }
         guard !rivals.contains(where: { $0.tuple == new.tuple }), !abandoned.contains(new.tuple) else {
