@@ -27,10 +27,10 @@ tar -cf "$work/cargo" -C "$work/root" . || exit
 if [ "$parts" = encryption ]; then
     REBOOT=reset ./boot "$image" "$work/cargo" 2 /usr/bin/python3 -B ../Encryption/encryption.py "$binary" "${@:3}"
     exit
-elif [ "$parts" = bench ] || [ "$parts" = balancing ] || [ "$parts" = kubernetes ]; then
+elif [ "$parts" = bench ] || [ "$parts" = balancing ] || [ "$parts" = kubernetes ] || [ "$parts" = mishaps ]; then
     ICOUNT=1 ./boot "$image" "$work/cargo" 1 "./$parts.sh" "${@:3}"
     exit
-elif [ "$parts" = mishaps ] || [ "$parts" = tracking ] || [ "$parts" = adoption ]; then
+elif [ "$parts" = tracking ] || [ "$parts" = adoption ]; then
     ./boot "$image" "$work/cargo" 1 "./$parts.sh" "${@:3}"
     exit
 fi
