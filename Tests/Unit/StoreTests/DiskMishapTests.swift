@@ -204,6 +204,14 @@ import Topology
         #expect(watch.look(at: [sighting], last: 1, leader: "n1").isEmpty)
     }
 
+    @Test func `a learner that starts late isn't down once it is promoted`() {
+        let found = firstFinding(answers: false) { sighting, round in
+            sighting.isHeard = round > 15
+            sighting.isVoter = round > 15
+        }
+        #expect(found == nil)
+    }
+
     @Test func `only three or more voters promise a reserve`() {
         let down = [Shortfall(node: id, isDown: true, cause: "n2 is down", remedy: "start it")]
         let alarms = (2...5 as ClosedRange<UInt64>).map {

@@ -24,6 +24,7 @@ struct MemberWatch {
     private struct Record {
         var match: LogIndex = 0
         var snapshotBytes: UInt64 = 0
+        var isVoter = true
         var silent = 0
         var stuck = 0
         var unanswered = 0
@@ -66,6 +67,7 @@ struct MemberWatch {
 
     private func advance(_ old: Record, _ member: Sighting) -> Record {
         var record = Record(match: member.match, snapshotBytes: member.snapshotBytes, own: old.own)
+        record.isVoter = member.isVoter
         guard member.isHeard else {
             record.silent = old.silent + 1
             return record
@@ -75,7 +77,8 @@ struct MemberWatch {
         // Only voters are checked in every round.
         record.unanswered = member.isVoter ? old.unanswered + 1 : 0
         // A voter's disk may have failed while it was down, so it counts again only when it has answered a check.
-        if old.silent >= Self.silentRounds, (1..<Self.unansweredRounds).contains(record.unanswered) {
+        // A learner that has just been promoted proved its disk by catching up.
+        if old.isVoter, old.silent >= Self.silentRounds, (1..<Self.unansweredRounds).contains(record.unanswered) {
             record.silent = old.silent
         }
         return record
