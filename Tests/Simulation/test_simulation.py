@@ -62,10 +62,8 @@ def test_a_udp_session_is_not_taken_for_an_earlier_one(seed):
     param(210, id="a-handshake-completes-at-another-edge"),
     param(220, id="a-servers-icmp-error-ignores-the-reservation-of-a-predecessor"),
     param(304, id="a-young-connections-reply-reveals-a-flush"),
-    param(422, id="a-reply-outlasts-the-unanswered-entry-of-a-moved-session", marks=mark.xfail(
-        strict=True, reason="the new edge's entry expires after 30 s, and rows don't stand in for it")),
-    param(487, id="a-hand-over-prefers-the-successor-at-another-edge", marks=mark.xfail(
-        strict=True, reason="an ICMP error hands over both entries, and the rows of the one that missed its end win")),
+    param(422, id="a-reply-outlasts-the-unanswered-entry-of-a-moved-session"),
+    param(487, id="an-icmp-error-hands-no-connection-over"),
 ])
 def test_edge_seed(seed):
     simulate("tracking", "--edges", "--from", 17989140000000 + seed, "--seeds", 1)

@@ -250,7 +250,7 @@ extension PacketThread {
             case .entry(let query):
                 // First, so that the reply has the rows of a hand-over.
                 keys = FlowReplication.key(of: query) + keys
-                isError = query.tuple.ipProtocol != packet.key.ipProtocol
+                isError = query.isForError
             case .fragment: break
             }
         }

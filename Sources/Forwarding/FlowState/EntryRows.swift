@@ -127,6 +127,7 @@ extension EntryQuery {
     func write(into out: inout ByteWriter) {
         ConnectionKey(tuple: tuple, zone: sender).write(.entry, into: &out)
         out.flag(handsOver)
+        out.flag(isForError)
         out.list(hints) { out, hint in
             out.number(hint.port)
             out.tuple(hint.tuple, after: tuple)
@@ -136,11 +137,13 @@ extension EntryQuery {
     init(reading reader: inout ByteReader, _ form: UInt8) throws(MalformedBytes) {
         let key = try ConnectionKey(reading: &reader, form)
         let handsOver = try reader.flag()
+        let isForError = try reader.flag()
         let hints = try reader.list { reader throws(MalformedBytes) in
             Hint(port: try reader.number(), try reader.tuple(after: key.tuple))
         }
         guard hints.count <= Self.maxHints else { throw MalformedBytes("a query with \(hints.count) hints") }
         self.init(key.tuple, sentBy: key.zone, handsOver: handsOver, hints: hints)
+        self.isForError = isForError
     }
 }
 

@@ -105,6 +105,8 @@ package struct EntryQuery: Sendable, Hashable {
     package var tuple: ConnectionTuple
     /// Whether the owner has to hand the connection to rows, because no entry can carry the packet.
     package var handsOver: Bool
+    /// Whether an ICMP error waits. It may come in by any edge, so it doesn't show that the client has moved.
+    package var isForError = false
     package var hints: [Hint]
 
     package static let maxHints = 8

@@ -94,10 +94,16 @@ extension ConnectionCollector {
         guard var entry = tracker.find(tuple, in: zone, now: now), !entry.label.isClient, entry.phase == .unanswered,
             entry.tuple != tuple, entry.label.peer != 0
         else { return }
-        // An update changes only the phase of TCP.
+        entry.used = now
+        markAnswered(entry, now: now)
+    }
+
+    /// Replaces the entry of a UDP session, because an update changes only the phase of TCP.
+    func markAnswered(_ entry: DatapathConnection, now: UInt64) {
+        var answered = entry
+        answered.phase = .answered
         tracker.remove(entry)
-        (entry.phase, entry.used) = (.answered, now)
-        tracker.add(entry, now: now)
+        tracker.add(answered, now: now)
     }
 
     /// Ends a client's entry whose server has changed, or hands it to rows.

@@ -109,6 +109,10 @@ extension ConnectionCollector {
         guard var record else { return }
         if record.hasNamedEdge, hasSuccessorElsewhere(entry, key, record) { return remove(entry, &batch) }
         (record.phase, record.host) = (entry.phase, view.host)
+        if record.hasNamedEdge, wasAnsweredElsewhere(entry, key, record) {
+            markAnswered(entry, now: batch.now)
+            record.phase = .answered
+        }
         record.traits.remove(.singleExchange)
         if entry.tuple.ipProtocol == IPProtocol.udp, !isStream, !entry.label.isReservation,
             known?.value.isStream != true
@@ -300,7 +304,7 @@ extension ConnectionCollector {
                 let key = EntryKey(owner: batch.view.fabric.trackingID(of: port), entry.tuple)
                 found.append(key)
                 let hasClientMoved =
-                    key.tuple == query.tuple && key.owner != query.sender
+                    !query.isForError && key.tuple == query.tuple && key.owner != query.sender
                     && (!batch.view.fabric.ports[Int(port.value)].isOutside
                         || batch.view.fabric.isExternal(key.tuple, at: port))
                 if query.handsOver || hasClientMoved, !entry.label.isReservation {

@@ -87,6 +87,16 @@ extension ConnectionCollector {
             && other.value.phase == .open && other.used > entry.used + Self.barrierNanoseconds
     }
 
+    /// Whether an unanswered entry continues a UDP session that got its replies at another edge. It must not expire sooner for that.
+    func wasAnsweredElsewhere(_ entry: DatapathConnection, _ key: EntryKey, _ record: EntryRecord) -> Bool {
+        guard entry.phase == .unanswered, !entry.label.isDNS, entry.tuple == record.delivered,
+            let row = record.path.rows(after: key.tuple).first,
+            let other = state.liveRecord(of: row.tuple, in: row.zone)
+        else { return false }
+        return other.key.tuple == key.tuple && other.key.owner != key.owner && other.value.phase == .answered
+            && other.value.delivered == record.delivered
+    }
+
     /// Gives up an entry if another host has taken its connection over. Returns whether one has.
     func yieldsToTakeover(_ entry: DatapathConnection, _ key: EntryKey, _ batch: inout Batch) -> Bool {
         guard !entry.label.isReservation, let known = state.record(key), known.value.label.isReservation,

@@ -4,6 +4,7 @@ import Fabric
 import FlowState
 import FlowTables
 import Simulation
+import Topology
 import Wire
 
 /// Connections whose client has moved to another port. Rows serve any port, so the entry at the old port hands its connection to
@@ -101,11 +102,20 @@ extension PacketThread {
         return ports.filter { !simulator.has(key.ipSource, $0) }
     }
 
-    /// The record of a connection that an entry of one of a port's failover peers owns.
+    /// The record of a connection that an entry at another edge owns. An edge may have missed the end of an earlier connection
+    /// with the same tuple, so the record that was used last counts.
     func recordAtOtherEdge(of tuple: ConnectionTuple, than port: PortIndex) -> StoredRecord? {
-        epoch.fabric.failoverPeers(of: port)
-            .compactMap { state.record(EntryKey(owner: epoch.fabric.trackingID(of: $0), tuple)) }
-            .first { $0.value.isOwnedByEntry && !$0.value.phase.hasEnded }
+        let fabric = epoch.fabric
+        var edges = fabric.failoverPeers(of: port) + [port]
+        if fabric.isExternal(tuple, at: port) {
+            let router = fabric.path(port).device
+            edges = fabric.hostNames.compactMap { fabric.port(PortPath(outsideOf: router, on: $0)) }
+        }
+        let records = edges.compactMap { state.record(EntryKey(owner: fabric.trackingID(of: $0), tuple)) }
+        guard let latest = records.filter({ !$0.value.phase.hasEnded }).max(by: { $0.used < $1.used }),
+            latest.value.isOwnedByEntry, latest.key.owner != fabric.trackingID(of: port)
+        else { return nil }
+        return latest
     }
 
     /// The record of the last simulated packet's connection, if the entry of another port owns it.

@@ -198,8 +198,10 @@ extension PacketThread {
             && (epoch.fabric.isNamedEdge(port, hasNAT: false)
                 || state.isLent(key.destinationPort, of: key.ipDestination))
         let handsOver = ofError == nil && (key.trackingPass == nil || isEntrysReply == true || mayBeAsymmetric)
-        return EntryQuery(
+        var query = EntryQuery(
             ofError ?? key.tuple, sentBy: epoch.fabric.trackingID(of: port), handsOver: handsOver, hints: [])
+        query.isForError = ofError != nil
+        return query
     }
 
     /// What a packet that rows have decided must wait for.
@@ -225,7 +227,7 @@ extension PacketThread {
         guard simulator.verdict.tracking?.role == nil, isStateful || !simulator.verdict.isCacheable,
             var query = entryQuery(for: packet, at: port)
         else { return .nothing }
-        let isError = query.tuple.ipProtocol != packet.key.ipProtocol
+        let isError = query.isForError
         let attachment = epoch.fabric.ports[Int(port.value)].attachment
         guard isStateful || isError, attachment == .local || attachment == .remote else { return .nothing }
         // The last packets of a port that has moved away only borrow a record's rows, except for fragments that lack them.
@@ -243,7 +245,7 @@ extension PacketThread {
                 && (packet.key.ipFragment == FragmentKind.first || packet.key.trackingMatch != nil)
         guard isOwned || isSuspect || isError else { return .nothing }
         let sent = FlowKey(query.tuple, from: packet.key.etherSource, to: packet.key.etherDestination)
-        // ECMP hashes an error differently than its connection, so it may come in by any uplink. Only rows can translate it there.
+        // ECMP hashes an error differently than its connection, so it may come in by any uplink.
         let mayChangePort = !isError || epoch.fabric.ports[Int(port.value)].isRouter
         let formerPorts = mayChangePort ? formerPorts(of: packet.key, at: port) : []
         query.hints = simulator.ownerHints(
@@ -281,11 +283,14 @@ extension PacketThread {
         ofError packet: borrowing UpcallPacket, about query: EntryQuery, at port: PortIndex, isFresh: Bool
     ) -> OwnerNeed {
         let label = label(of: query.tuple, at: port)
-        // Rows may be those of an earlier connection, whose successor has an entry at another edge.
-        if !isFresh, label.map({ $0.isClient && $0.isReservation }) ?? true,
-            epoch.fabric.isNamedEdge(port, hasNAT: false) || epoch.fabric.isExternal(query.tuple, at: port)
-        {
-            return .freshRecord
+        if label.map({ $0.isClient && $0.isReservation }) ?? true {
+            if let owned = recordAtOtherEdge(of: query.tuple, than: port) {
+                simulate(packet, at: port, borrowing: owned.rows)
+            }
+            // Rows and records may be those of an earlier connection, whose successor has an entry at another edge.
+            let hasOtherEdges =
+                epoch.fabric.isNamedEdge(port, hasNAT: false) || epoch.fabric.isExternal(query.tuple, at: port)
+            if hasOtherEdges, !isFresh { return .freshRecord }
         }
         if label?.isClient == true { return .nothing }
         // Rows carry this server's replies. The record may be that of an earlier connection, whose end no sweep has seen.
@@ -293,10 +298,6 @@ extension PacketThread {
             simulate(packet, at: port, borrowing: [])
             if simulator.verdict.missed.isEmpty, !simulator.verdict.outputs.isEmpty { return .nothing }
             simulate(packet, at: port)
-        }
-        // The edge that owns the connection hasn't handed it over, because its port is moving or its host is down.
-        if label == nil, isFresh, let owned = recordAtOtherEdge(of: query.tuple, than: port) {
-            simulate(packet, at: port, borrowing: owned.rows)
         }
         guard let label, !label.isReservation else {
             return simulator.verdict.hasBorrowedRows && !isFresh ? .freshRecord : .nothing

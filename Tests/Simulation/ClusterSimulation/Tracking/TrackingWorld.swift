@@ -12,6 +12,7 @@ import Wire
 /// - Every packet of an allowed connection arrives, always at the same server and with the same header.
 /// - Its sender has to repeat it only if the network lost something, or while nodes are down or disagree about the topology.
 /// - No packet reaches a third party or a closed port.
+/// - An ICMP error leaves its connection on the fast path.
 /// - A busy client causes less than 0.1 upcalls a connection.
 ///
 /// A connection is excused only when the sole copy of its state is lost: see `excuseUnreplicated`.
@@ -366,7 +367,13 @@ package final class TrackingWorld {
             destination: quoted.source, type: quoted.family == .ipv4 ? ICMP.unreachable : ICMPv6.packetTooBig,
             code: quoted.family == .ipv4 ? 4 : 0, rest: 1300,
             data: frame(quoted, Self.ack, from: receiver, to: sender).dropFirst(14))
+        // Meanwhile, a sweep may hand over a connection that has lost its pool member or its lent port.
+        let mustKeepEntry = one.tuple == seen && cluster.hasEntry(one.tuple, at: one.client)
+        let wasSteady = cluster.isSteady && cluster.now >= unsteadyUntil
         let arrivals = deliver([error], of: &one, from: sender)
+        require(
+            !mustKeepEntry || !wasSteady || cluster.hasEntry(one.tuple, at: one.client),
+            "an ICMP error from \(sender) moved \(one.tuple) to the slow path")
         guard one.accepts(arrivals, as: wanted, at: receiver, isError: true) else {
             return fail(
                 one, "an ICMP error about \(quoted) from \(sender) became \(arrivals), not \(wanted) at \(receiver)")
