@@ -45,7 +45,8 @@ def flows(binary, count=100_000):
         "nothing": lambda: time.sleep(4),
         "a container starts": lambda: h3.cni("ADD", "c", bridge="acme/n", security="g"),
         "a rule changes": lambda: h3.api("PATCH", "/v1/security-groups/acme/g?wait=true", {"in": rules}),
-        "expiry": lambda: time.sleep(75),
+        # The record of an ended session stays for another minute.
+        "expiry": lambda: time.sleep(135),
         "selvage flows": lambda: h1.cli("flows --timeout 120 >/dev/null"),
     }
     for name, step in steps.items():

@@ -45,6 +45,22 @@ final class LearnedRows<Key: LearnedKey>: RowTable {
         var free: [Int32] = []
         var stamps = RowStamps()
         var digest = TableDigest()
+        /// The most entries since ``trim()`` last released memory.
+        var peak = 0
+
+        /// Releases the memory of a burst once half of its entries are gone. Entries keep their places, because the replication
+        /// log names them. New ones fill the lowest places, so that the highest become free.
+        mutating func trim() {
+            peak = max(peak, places.count)
+            guard entries.count > 1024, peak > 2 * places.count else { return }
+            peak = places.count
+            let end = entries.lastIndex(where: \.isTaken).map { $0 + 1 } ?? 0
+            if end < entries.count { entries = Array(entries[..<end]) }
+            free = free.filter { $0 < end }.sorted(by: >)
+            places.trim()
+            secondaryPlaces.trim()
+            runnersUp.trim()
+        }
     }
     private let state = Mutex(State())
     private let replicationLog: ReplicationLog
@@ -77,6 +93,7 @@ final class LearnedRows<Key: LearnedKey>: RowTable {
 
     var digest: TableDigest { state.withLock { $0.digest } }
     var count: Int { state.withLock { $0.places.count } }
+    var placeCount: Int { state.withLock { $0.entries.count } }
     func set(_ stamps: RowStamps) { state.withLock { $0.stamps = stamps } }
 
     subscript(_ key: Key) -> Key.Value? {
@@ -285,6 +302,7 @@ final class LearnedRows<Key: LearnedKey>: RowTable {
     /// Removes expired entries. Returns the tags of these and of entries whose value no longer applies.
     func expire(now: UInt64, step: Int) -> [Tag]? {
         state.withLock { state in
+            if step == 0 { state.trim() }
             let places = state.entries.indices.dropFirst(step * StateLimits.expiryStep).prefix(StateLimits.expiryStep)
             if places.isEmpty { return nil }
             var tags: [Tag] = []

@@ -138,6 +138,9 @@ extension StateTable {
         return records
     }
 
+    /// The number of records for which the table holds memory.
+    package var recordPlaces: Int { entries.placeCount }
+
     /// Writes a record. An unchanged one is replicated only eight times in its lifetime. Returns the tags of a changed one.
     ///
     /// - Parameter after: the stamp of another connection's record that this one must outdate.

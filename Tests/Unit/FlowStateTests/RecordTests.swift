@@ -67,6 +67,20 @@ import Wire
         #expect(!table.hasOwners(of: clients, besides: otherPort) && table.owner(of: key.tuple, in: router) == nil)
     }
 
+    @Test func `a burst of records leaves no memory behind`() throws {
+        var brief = try #require(table.record(key)).value
+        brief.lifetimeSeconds = 10
+        var entries = NewLogEntries()
+        for port in 1...UInt16(5000) {
+            let key = EntryKey(owner: Wire.Tag(bits: 1), Self.tuple(to: 101, port: port))
+            _ = table.publish(key, brief, used: Self.now, newEntries: &entries)
+        }
+        #expect(table.recordPlaces == 5001)
+        for seconds: UInt64 in [20, 21] { _ = table.expire(now: Self.now * seconds) }
+        #expect(table.recordPlaces == 1)
+        #expect(table.record(key)?.rows == rows)
+    }
+
     @Test func `damaged records and queries are read or refused`() {
         var random = SeededRandom(seed: SeededRandom.seed)
         func damaged(_ bytes: [UInt8]) -> [UInt8] {

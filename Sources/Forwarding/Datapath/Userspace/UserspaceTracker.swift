@@ -33,6 +33,7 @@ package final class UserspaceTracker: ConnectionTracker {
     private let limit: Int
     private let isRetired = Atomic(false)
     private let lastSweep = Atomic<UInt64>(0)
+    private static let smallShard = 32
     private static let portAttempts: UInt64 = 128
 
     /// - Parameter seed: a secret, so that nobody can choose tuples that collide.
@@ -178,8 +179,8 @@ package final class UserspaceTracker: ConnectionTracker {
                     }
                 }
                 for (key, _) in expired { table.entries[key] = nil }
-                table.entries.trim()
-                table.originals.trim()
+                table.entries.trim(above: Self.smallShard)
+                table.originals.trim(above: Self.smallShard)
                 return (wanted, expired)
             }
             expired.lazy.map(Self.connection).forEach(removeTranslation)
