@@ -94,26 +94,26 @@ class Services:
             time.sleep(0.002)
         return time.monotonic() - start
 
-    def cpu(self, changes):
-        """Without probes, which would cost CPU time too. Idle intervals alternate with those of changes."""
-        pids = set().union(*lasting_daemons(self.k))
+    def cpu_percent(self, action, intervals):
+        """Over many intervals, because a change's work may outlast one, and periodic work falls into only some.
 
-        def cost(action):
-            before = sum(map(cpu_seconds, pids))
+        There are no probes, which would cost CPU time too.
+        """
+        pids = set().union(*lasting_daemons(self.k))
+        start, before = time.monotonic(), sum(map(cpu_seconds, pids))
+        for _ in range(intervals):
             action()
             time.sleep(CHANGE_INTERVAL_SECONDS)
-            return sum(map(cpu_seconds, pids)) - before
-        return harness.middle(cost(self.switch) - cost(lambda: None) for _ in range(changes))
+        return 100 * (sum(map(cpu_seconds, pids)) - before) / (time.monotonic() - start)
 
 
 def change(k, options):
-    services, costs = Services(k), []
+    services = Services(k)
     for count in options.services:
         services.grow(count)
         yield f"change.{count}", 1000 * harness.middle(services.latency() for _ in range(options.changes)), "ms", "<= 1 x"
-        costs.append(1000 * services.cpu(options.changes))
-        yield f"change.{count}.cpu", costs[-1], "ms", None
-    yield "change.cpu.growth", costs[1] / costs[0] if min(costs) > 0 else None, "times", "<= 2"
+        yield f"idle.{count}.cpu", services.cpu_percent(lambda: None, options.changes), "% of a core", None
+        yield f"change.{count}.cpu", services.cpu_percent(services.switch, options.changes), "% of a core", "<= 1 x"
 
 
 def pods(k, options):
