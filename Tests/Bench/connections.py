@@ -55,7 +55,7 @@ class LinuxRouting(WithPool):
         iptables-legacy -A FORWARD -s 10.0.0.1 -m conntrack --ctstate NEW -j ACCEPT"""
     NAT = """table ip nat {
         chain in { type nat hook prerouting priority -100; ip daddr 10.0.8.1 dnat to numgen inc mod 2 map { 0: 10.0.9.2, 1: 10.0.9.3 }; }
-        chain out { type nat hook postrouting priority 100; tcp dport 8100-8199 snat to 10.0.7.100-10.0.7.107; }; }"""
+        chain out { type nat hook postrouting priority 100; meta l4proto { tcp, udp } th dport 8100-8199 snat to 10.0.7.100-10.0.7.107; }; }"""
 
     def __init__(self, work, has_nat):
         super().__init__("cl", work)
@@ -103,7 +103,9 @@ tenants:
     routers:
       r:
         links: [{{ bridge: b, address: 10.0.0.254/24 }}, {{ bridge: far, address: 10.0.9.254/24 }}]
-        nat: [{{ protocol: tcp, destinationPort: 8100-8199, action: "snat 10.0.9.100-10.0.9.107" }}]
+        nat:
+          - {{ protocol: tcp, destinationPort: 8100-8199, action: "snat 10.0.9.100-10.0.9.107" }}
+          - {{ protocol: udp, destinationPort: 8100-8199, action: "snat 10.0.9.100-10.0.9.107" }}
         vips: [{{ address: 10.0.8.1, port: 8200-8299, pool: www }}, {{ address: 10.0.8.1, protocol: udp, port: [53, 8400-8499], pool: www }}]
 """
 
@@ -202,8 +204,10 @@ def loads(tool):
         "connections.http": requests,
         "newflows.vxlan": handshakes,
         "connections.vip.dns": exchanges(VIRTUAL, 53, "--udp"),
-        # Last, because its entries and rows stay for three minutes.
+        # Last, because their entries and rows stay for three minutes.
         "connections.vip.udp": exchanges(VIRTUAL, 8400, "--udp"),
+        # UDP borrows no SNAT ports, so this is the slow path.
+        "connections.snat.udp": exchanges(FAR, 8100, "--udp"),
     }
 
 
