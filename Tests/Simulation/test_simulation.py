@@ -64,10 +64,8 @@ def test_a_udp_session_is_not_taken_for_an_earlier_one(seed):
     param(304, id="a-young-connections-reply-reveals-a-flush"),
     param(422, id="a-reply-outlasts-the-unanswered-entry-of-a-moved-session"),
     param(487, id="an-icmp-error-hands-no-connection-over"),
-    param(29, id="a-crash-during-the-handshake-of-a-successor-at-another-edge", marks=mark.xfail(
-        strict=True, reason="the SYN-ACK leaves by the edge of the reset predecessor, and the ACK is dropped")),
-    param(43, id="a-flush-at-the-server-during-the-handshake-of-a-successor", marks=mark.xfail(
-        strict=True, reason="the ACK is dropped, although the client's edge still has its entry")),
+    param(29, id="a-crash-during-the-handshake-of-a-successor-at-another-edge"),
+    param(43, id="a-flush-at-the-server-during-the-handshake-of-a-successor"),
 ])
 def test_edge_seed(seed):
     simulate("tracking", "--edges", "--from", 17989140000000 + seed, "--seeds", 1)

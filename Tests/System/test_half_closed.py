@@ -3,11 +3,10 @@
 import socket
 import time
 
-from cluster import DATAPATH
 from harness.waiting import wait_until
 from lan import answers
 from parity import sockets
-from pytest import fixture, mark, param
+from pytest import fixture, mark
 from server_pool import PORT, ServerPool
 from shop import TCP, VIP, VM, both, tenant
 
@@ -36,17 +35,18 @@ def silence(site):
     time.sleep(5)
 
 
-def migration(site):
+def client_migration(site):
     site.vm.migrate(site.lan, "shop/b1/client", "n2")
     answers("server", site.client, VIP[4], 8080)
 
 
-@mark.parametrize("event", [
-    silence,
-    param(migration, marks=mark.xfail(
-        DATAPATH == "kernel", strict=True, raises=TimeoutError,
-        reason="conntrack takes a repeated FIN for the server's, and closed connections aren't replicated")),
-])
+def server_migration(site):
+    for server in site.servers:
+        server.migrate(site.lan, f"shop/b2/{server.name}", "n2")
+        answers(server.name, site.client, server.addresses[4], 8080)
+
+
+@mark.parametrize("event", [silence, client_migration, server_migration])
 def test_a_half_closed_connection_survives_a_retransmitted_fin(site, event):
     ordinary, lossy = site.connect(VIP[4], TCP), site.connect(VIP[4], TCP)
     ordinary.client.shutdown(socket.SHUT_WR)

@@ -91,12 +91,17 @@ package struct ConntrackNetlink {
         try socket.request(&request, "update a tracked connection")
     }
 
+    /// TCP_CONNTRACK_TIME_WAIT.
+    private static let timeWait: UInt8 = 7
+
     private static func append(liberalState state: UInt8, to request: inout NetlinkMessage) {
         request.nest(Entry.Attribute.protocolInfo.rawValue | Entry.nested) { info in
             info.nest(1 | Entry.nested) { tcp in
                 tcp.attribute(1, state)
-                // IP_CT_TCP_FLAG_BE_LIBERAL, in both directions.
-                for type: UInt16 in [4, 5] { tcp.attribute(type, bytes: [8, 8]) }
+                // IP_CT_TCP_FLAG_BE_LIBERAL, in both directions. A SYN replaces an entry in TIME_WAIT only if that also has
+                // IP_CT_TCP_FLAG_CLOSE_INIT.
+                let flags: UInt8 = state == timeWait ? 8 | 4 : 8
+                for type: UInt16 in [4, 5] { tcp.attribute(type, bytes: [flags, flags]) }
             }
         }
     }

@@ -157,6 +157,25 @@ extension ConformanceTests {
     }
 
     @Test(arguments: Engines.all, ["10.0.0.", "fd00::"])
+    func `a loaded closed entry passes late replies, and a SYN replaces it`(_ kind: DatapathKind, _ network: String)
+        throws
+    {
+        try Bench.run(kind) { bench in
+            let talk = try Conversation(bench, network, IPProtocol.tcp)
+            talk.allowNew()
+            let now = monotonicNanoseconds()
+            var entry = DatapathConnection(
+                zone: talk.zone, talk.tuple, translated: talk.translated, talk.label, used: now)
+            entry.phase = .closed
+            #expect(talk.tracker.add(entry, now: now))
+            try talk.passes(0x10, isReply: true, 5_000_000, 70_000)
+            #expect(talk.entry?.phase == .closed)
+            try talk.passes(0x02, 900_000)
+            #expect(talk.entry?.phase == .synSent)
+        }
+    }
+
+    @Test(arguments: Engines.all, ["10.0.0.", "fd00::"])
     func `an entry keeps its last use when parked, and its NAT when it becomes a reservation`(
         _ kind: DatapathKind, _ network: String
     ) throws {

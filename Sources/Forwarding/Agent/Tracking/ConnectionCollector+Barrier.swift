@@ -155,7 +155,9 @@ extension ConnectionCollector {
             }
             var entries: [DatapathConnection] = []
             let ranked = records.filter { !contradictsRows($0) && !isSuperseded($0) }.map {
-                (rank: rank(of: $0, isOutdated: isOutdated($0)), record: $0)
+                // An earlier restore may have let the server reply, after the owner's host has answered.
+                let mayBeAnswered = isOutdated($0) || hasServerEntry(of: $0, in: zoneOfPort[$0.value.server], now: now)
+                return (rank: rank(of: $0, mayBeAnswered: mayBeAnswered), record: $0)
             }
             for var record in ranked.sorted(by: { ($0.rank, $0.record.stamp) > ($1.rank, $1.record.stamp) }).map(
                 \.record)
@@ -184,6 +186,7 @@ extension ConnectionCollector {
             // Unanswered rows may be left over from a request that collided with a connection whose record is yet to come.
             let rows = state.sourcePreservingTranslations().filter { !isEarly || $0.life.isAnswered }
             entries += reservations(for: rows, in: Set(zones.keys), &batch)
+            if !isEarly { entries += closedEntries(in: zoneOfPort, isOutdated: isOutdated) }
             var taken: Set<Tag> = []
             for entry in entries {
                 let tuples = [entry.tuple, entry.translated.reversed].map {
@@ -191,7 +194,9 @@ extension ConnectionCollector {
                 }
                 guard !tuples.contains(where: taken.contains) else { continue }
                 taken.formUnion(tuples)
-                if tracker.add(entry, now: now) || isClosed && replaceRivals(of: entry, now: now) {
+                if tracker.add(entry, now: now)
+                    || isClosed && !entry.phase.hasEnded && replaceRivals(of: entry, now: now)
+                {
                     counted.withLock { $0.restoredEntries += 1 }
                 }
             }
@@ -202,7 +207,7 @@ extension ConnectionCollector {
 
     /// Decides between records with one tuple: first what the server's zone has claimed, then answered connections, then
     /// those that may have been answered since their record was written.
-    private func rank(of record: StoredRecord, isOutdated: Bool) -> Int {
+    private func rank(of record: StoredRecord, mayBeAnswered: Bool) -> Int {
         let claim = state.record(EntryKey(owner: record.value.server, record.value.delivered))?.value
         if let claim, claim.isClaim, claim.claimant == record.value.claimant { return 3 }
         // A crash may have taken a reservation's rows, and brought back those of an earlier connection to another server.
@@ -210,10 +215,22 @@ extension ConnectionCollector {
             return 0
         }
         if record.value.phase.isAnswered { return 2 }
-        guard isOutdated else { return 0 }
-        // The owner of a half-closed connection may have missed its end, so the newer record wins against that.
-        let rival = state.liveRecord(of: record.value.delivered.reversed, sentBy: record.value.server)
-        return rival?.value.phase == .closing ? 2 : 1
+        guard mayBeAnswered else { return 0 }
+        guard let rival = state.liveRecord(of: record.value.delivered.reversed, sentBy: record.value.server),
+            rival.key != record.key
+        else { return 1 }
+        // The newer record wins if the rival's end may have been missed: it is half-closed, or its client has sent a new SYN.
+        let isReopened =
+            rival.key.tuple == record.key.tuple && rival.value.hasNamedEdge && record.value.phase.isHalfOpen
+        return rival.value.phase == .closing || isReopened ? 2 : 1
+    }
+
+    /// Whether a server's zone has given the tuple of a record's SYN to that record's owner.
+    private func hasServerEntry(of record: StoredRecord, in zone: UInt16?, now: UInt64) -> Bool {
+        guard record.value.phase == .synSent, let zone,
+            let entry = tracker.find(record.value.delivered, in: zone, now: now)
+        else { return false }
+        return !entry.label.isClient && entry.label.claimant == record.value.claimant
     }
 
     /// Whether the owner has given a record's translated tuple to a later connection.
@@ -380,6 +397,7 @@ extension ConnectionCollector {
                 // An earlier connection with the same tuple may have gone to one of the ports.
                 let peers = [entry.label.peer, state.record(key)?.value.label.peer ?? entry.label.peer]
                 if entry.label.isReservation || peers.contains(where: ports.contains) { publish(entry, &batch) }
+                if ports.contains(entry.label.peer) { publishIfClosed(entry, at: port, &batch) }
             }
         }
         endVanished(except: seen, now: now)

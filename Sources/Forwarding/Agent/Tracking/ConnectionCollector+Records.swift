@@ -182,8 +182,9 @@ extension ConnectionCollector {
         if record.value.label.isDNS || (batch.now..<batch.now + StateLimits.comparedNanoseconds).contains(expiry) {
             return
         }
+        // A restore would bring back a record that is only closed.
         var ended = record.value
-        (ended.phase, ended.lifetimeSeconds) = (.closed, Self.endedSeconds)
+        (ended.phase, ended.lifetimeSeconds) = (.reset, Self.endedSeconds)
         _ = state.publish(record.key, ended, used: batch.now, newEntries: &batch.entries)
     }
 
@@ -277,6 +278,7 @@ extension ConnectionCollector {
                 if entry.label.isClient, let port = batch.view.port(entry.zone), !entry.isFinishedQuery {
                     if batch.view.scope.hasRecords, batch.view.fabric.isTrackable(port) {
                         publish(entry, &batch)
+                        publishIfClosed(entry, at: port, &batch)
                     } else if !entry.label.isReservation {
                         handOver(entry, &batch)
                     }

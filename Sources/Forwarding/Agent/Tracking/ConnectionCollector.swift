@@ -100,6 +100,7 @@ package final class ConnectionCollector: Sendable {
         var urgent: [PeerID] = []
         var halfOpen = 0
         var claims = 0
+        var closed = 0
         var hasFailoverPeers: [PortIndex: Bool] = [:]
     }
 

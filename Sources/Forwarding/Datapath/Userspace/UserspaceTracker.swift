@@ -195,7 +195,8 @@ package final class UserspaceTracker: ConnectionTracker {
             return false
         }
         let entry = TrackerEntry(
-            label: connection.label, phase: connection.phase, used: max(1, connection.used), isParked: true)
+            label: connection.label, phase: connection.phase, used: max(1, connection.used),
+            enders: connection.phase == .closed ? 3 : 0, isParked: true)
         return insert(entry, tuple, translated, zone)
     }
 
