@@ -93,8 +93,6 @@ int cl_ring_open(struct cl_ring *ring, int fd, uint32_t slot_size, uint32_t slot
     if (setsockopt(fd, SOL_PACKET, PACKET_RX_RING, &request, sizeof request) < 0) return -errno;
     void *slots = mmap(NULL, (size_t)slot_size * slot_count, PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
     if (slots == MAP_FAILED) return -errno;
-    // A child's mapping would keep the ring from being reopened, and corrupts the memory of User-Mode Linux 7.3.
-    madvise(slots, (size_t)slot_size * slot_count, MADV_DONTFORK);
     *ring = (struct cl_ring){.slots = slots, .slot_size = slot_size, .slot_count = slot_count};
     return 0;
 }
