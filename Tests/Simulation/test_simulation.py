@@ -66,6 +66,7 @@ def test_a_udp_session_is_not_taken_for_an_earlier_one(seed):
     param(487, id="an-icmp-error-hands-no-connection-over"),
     param(29, id="a-crash-during-the-handshake-of-a-successor-at-another-edge"),
     param(43, id="a-flush-at-the-server-during-the-handshake-of-a-successor"),
+    param(552, id="an-icmp-error-ignores-the-closed-entry-of-a-predecessor"),
 ])
 def test_edge_seed(seed):
     simulate("tracking", "--edges", "--from", 17989140000000 + seed, "--seeds", 1)

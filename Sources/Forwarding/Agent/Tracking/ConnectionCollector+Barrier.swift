@@ -186,7 +186,7 @@ extension ConnectionCollector {
             // Unanswered rows may be left over from a request that collided with a connection whose record is yet to come.
             let rows = state.sourcePreservingTranslations().filter { !isEarly || $0.life.isAnswered }
             entries += reservations(for: rows, in: Set(zones.keys), &batch)
-            if !isEarly { entries += closedEntries(in: zoneOfPort, isOutdated: isOutdated) }
+            if !isEarly { entries += closedEntries(in: zoneOfPort, now: now) }
             var taken: Set<Tag> = []
             for entry in entries {
                 let tuples = [entry.tuple, entry.translated.reversed].map {
@@ -397,8 +397,9 @@ extension ConnectionCollector {
                 // An earlier connection with the same tuple may have gone to one of the ports.
                 let peers = [entry.label.peer, state.record(key)?.value.label.peer ?? entry.label.peer]
                 if entry.label.isReservation || peers.contains(where: ports.contains) { publish(entry, &batch) }
-                if ports.contains(entry.label.peer) { publishIfClosed(entry, at: port, &batch) }
+                if entry.phase == .closed, ports.contains(entry.label.peer) { batch.closedEntries.append(entry) }
             }
+            publishClosed(&batch)
         }
         endVanished(except: seen, now: now)
     }

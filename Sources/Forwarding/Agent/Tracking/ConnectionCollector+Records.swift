@@ -182,9 +182,8 @@ extension ConnectionCollector {
         if record.value.label.isDNS || (batch.now..<batch.now + StateLimits.comparedNanoseconds).contains(expiry) {
             return
         }
-        // A restore would bring back a record that is only closed.
         var ended = record.value
-        (ended.phase, ended.lifetimeSeconds) = (.reset, Self.endedSeconds)
+        (ended.phase, ended.lifetimeSeconds) = (.closed, Self.endedSeconds)
         _ = state.publish(record.key, ended, used: batch.now, newEntries: &batch.entries)
     }
 
@@ -278,7 +277,7 @@ extension ConnectionCollector {
                 if entry.label.isClient, let port = batch.view.port(entry.zone), !entry.isFinishedQuery {
                     if batch.view.scope.hasRecords, batch.view.fabric.isTrackable(port) {
                         publish(entry, &batch)
-                        publishIfClosed(entry, at: port, &batch)
+                        if entry.phase == .closed { batch.closedEntries.append(entry) }
                     } else if !entry.label.isReservation {
                         handOver(entry, &batch)
                     }
@@ -286,6 +285,7 @@ extension ConnectionCollector {
                 if !entry.label.isClient { publishClaim(entry, &batch) }
                 tracker.remove(entry)
             }
+            publishClosed(&batch)
             return batch.view.departed
         }
         for zone in released.keys { Sentinel.remove(from: zone, tracker, now: now) }
@@ -382,7 +382,7 @@ extension DatapathConnection {
     var isFinishedQuery: Bool { label.isDNS && phase.isAnswered && !label.isReservation }
 
     /// False if two threads committed different servers at once: the first sets the NAT, and the last the label.
-    fileprivate var isConsistent: Bool {
+    var isConsistent: Bool {
         label.target == 0 || label.hasLentPort
             || label.target == TrackingLabel.hash(ofTarget: translated.destination, port: translated.destinationPort)
     }

@@ -53,7 +53,7 @@ extension ConnectionCollector {
         }
     }
 
-    /// The same for closed entries, which have no records. They would send a successor's packets to their own server.
+    /// The same for closed entries, which have no live records. They would send a successor's packets to their own server.
     func removeClosedPredecessors(of accepted: [EntryKey], now: UInt64) {
         if accepted.isEmpty { return }
         let view = view.withLock { $0 }

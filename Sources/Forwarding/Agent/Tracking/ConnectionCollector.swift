@@ -100,7 +100,8 @@ package final class ConnectionCollector: Sendable {
         var urgent: [PeerID] = []
         var halfOpen = 0
         var claims = 0
-        var closed = 0
+        /// For ``publishClosed(_:)``.
+        var closedEntries: [DatapathConnection] = []
         var hasFailoverPeers: [PortIndex: Bool] = [:]
     }
 

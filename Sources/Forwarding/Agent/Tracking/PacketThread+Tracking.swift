@@ -275,14 +275,19 @@ extension PacketThread {
         return need
     }
 
+    private func entry(of tuple: ConnectionTuple, at port: PortIndex) -> DatapathConnection? {
+        epoch.tracking.zones[epoch.fabric.tag(port)].flatMap { collector?.tracker.find(tuple, in: $0, now: now) }
+    }
+
     private func label(of tuple: ConnectionTuple, at port: PortIndex) -> TrackingLabel? {
-        epoch.tracking.zones[epoch.fabric.tag(port)].flatMap { collector?.tracker.find(tuple, in: $0, now: now) }?.label
+        entry(of: tuple, at: port)?.label
     }
 
     private func need(
         ofError packet: borrowing UpcallPacket, about query: EntryQuery, at port: PortIndex, isFresh: Bool
     ) -> OwnerNeed {
-        let label = label(of: query.tuple, at: port)
+        // A client whose connection has ended here may have opened the same tuple at another edge.
+        let label = entry(of: query.tuple, at: port).flatMap { $0.label.isClient && $0.phase.hasEnded ? nil : $0.label }
         if label.map({ $0.isClient && $0.isReservation }) ?? true {
             if let owned = recordAtOtherEdge(of: query.tuple, than: port) {
                 simulate(packet, at: port, borrowing: owned.rows)

@@ -26,6 +26,8 @@ package struct EntryRecord: Equatable, Sendable {
         package static let singleExchange = Self(rawValue: 4)
         /// See ``TranslationUse/isExternal``.
         package static let external = Self(rawValue: 8)
+        /// A closed connection whose entry still exists, and is to follow a port to its new host.
+        package static let followsPort = Self(rawValue: 16)
     }
 
     /// The tuple of requests after the entry's NAT.
