@@ -51,9 +51,9 @@ extension EntryKey: LearnedKey {
     }
 
     /// An end that has its port's own address ends only with that port. Another workload may have the same address.
-    /// The record of a closed connection stays: other hosts may need it to replace an earlier one with another server.
+    /// A record that restores nothing stays: other hosts may need it to replace an earlier one with another server.
     func isEnded(_ value: EntryRecord, _ ends: (IPAddress, IPAddress, _ zone: Tag) -> Bool) -> Bool {
-        !value.phase.hasEnded && hasLostWorkload(value, ends)
+        value.isRestorable && hasLostWorkload(value, ends)
     }
 
     package func hasLostWorkload(_ value: EntryRecord, _ ends: (IPAddress, IPAddress, _ zone: Tag) -> Bool) -> Bool {

@@ -181,6 +181,43 @@ import Wire
         #expect(host.ports == [1, 2])
     }
 
+    @Test(arguments: [0, 6, 50]) func `a closed connection follows its port each time, also after a delay`(
+        seconds: Double
+    ) throws {
+        let host = try Host()
+        host.open([1])
+        host.close([1])
+        for _ in 1...2 {
+            host.follow(try Host.fabric(clientHost: "h2"))
+            host.wait(seconds: seconds)
+            host.follow(try Host.fabric())
+            #expect(host.entries().map(\.phase) == [.closed])
+        }
+    }
+
+    @Test func `a closed connection that is terminated during a migration doesn't return`() throws {
+        let host = try Host()
+        host.open([1, 2])
+        host.close([1, 2])
+        host.follow(try Host.fabric(clientHost: "h2"))
+        let bridge = Wire.Tag.bridge(DevicePath(tenant: "t", name: "b"))
+        _ = host.state.end([Ending(host.tuple(1), in: bridge)], now: host.now)
+        host.follow(try Host.fabric())
+        #expect(host.ports == [2])
+    }
+
+    @Test func `only the most recently used closed connections follow a port`() throws {
+        let host = try Host()
+        for ports in [4097...5000, 1...4096] as [ClosedRange<UInt16>] {
+            host.open(ports)
+            host.close(ports)
+            host.wait(seconds: 2)
+        }
+        host.follow(try Host.fabric(clientHost: "h2"))
+        host.follow(try Host.fabric())
+        #expect(host.ports.count == 4096 && host.ports.last == 4096)
+    }
+
     @Test func `before the cluster's upgrade, inherited entries become reservations and no record is written`() throws {
         let host = try Host(hasRecords: false)
         host.open([1])

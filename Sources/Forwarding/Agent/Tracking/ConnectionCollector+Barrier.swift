@@ -222,6 +222,7 @@ extension ConnectionCollector {
         // The newer record wins if the rival's end may have been missed: it is half-closed, or its client has sent a new SYN.
         let isReopened =
             rival.key.tuple == record.key.tuple && rival.value.hasNamedEdge && record.value.phase.isHalfOpen
+            && record.used >= rival.used
         return rival.value.phase == .closing || isReopened ? 2 : 1
     }
 
@@ -399,7 +400,7 @@ extension ConnectionCollector {
                 if entry.label.isReservation || peers.contains(where: ports.contains) { publish(entry, &batch) }
                 if entry.phase == .closed, ports.contains(entry.label.peer) { batch.closedEntries.append(entry) }
             }
-            publishClosed(&batch)
+            publishClosed(sharedBy: batch.view.fabric.topology.hosts.count, &batch)
         }
         endVanished(except: seen, now: now)
     }

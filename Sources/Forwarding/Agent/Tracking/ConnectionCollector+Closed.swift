@@ -9,27 +9,28 @@ import Wire
 /// Closed connections follow a port to its new host. The kernel takes a retransmitted FIN for the second one, so the other end
 /// of such a connection may still have data to send. Their records are written only for a barrier, and no packet looks them up.
 extension ConnectionCollector {
-    /// For one barrier, the most recently used. A busy server has many more, and its new connections wait meanwhile.
+    /// For one barrier. A busy server has many more, and its new connections wait meanwhile.
     private static let maxClosed = 4096
 
-    /// An older record stems from an earlier barrier. Nothing tells whether its entry has been removed since.
-    private static let closedRecordNanoseconds: UInt64 = 5_000_000_000
-
-    /// Writes the records of the closed clients' entries that a batch has collected.
-    func publishClosed(_ batch: inout Batch) {
+    /// Writes the records of the most recently used among the closed clients' entries that a batch has collected.
+    ///
+    /// - Parameter hosts: the number of hosts that do so for the same barrier, and share its limit.
+    func publishClosed(sharedBy hosts: Int = 1, _ batch: inout Batch) {
         guard batch.view.scope.hasRecords else { return }
         let fabric = batch.view.fabric
         let entries = batch.closedEntries.filter { !$0.label.isReservation && $0.isConsistent }.sorted {
             $0.used < $1.used
         }
-        for entry in entries.suffix(Self.maxClosed) {
+        for entry in entries.suffix(Self.maxClosed / max(1, hosts)) {
             guard let port = batch.view.port(entry.zone), !state.isRestoring(fabric.ports[Int(port.value)].tunnelKey),
                 case .delivered(let path) = entry.route(from: port, &batch.simulator)
             else { continue }
             let key = EntryKey(owner: fabric.trackingID(of: port), entry.tuple)
+            // A packet thread may have recorded a new connection with this tuple since the batch saw the entry.
+            guard state.record(key)?.value.phase.hasEnded != false else { continue }
             var record = makeRecord(of: entry, at: port, path, batch.view)
             record.traits.insert(.followsPort)
-            _ = state.publish(key, record, used: batch.now, newEntries: &batch.entries)
+            _ = state.publish(key, record, used: entry.used, newEntries: &batch.entries)
         }
     }
 
@@ -38,9 +39,11 @@ extension ConnectionCollector {
         let records = state.records { key, record in
             record.traits.contains(.followsPort) && (zones[key.owner] != nil || zones[record.server] != nil)
         }
-        let fresh = records.filter { now < $0.used + Self.closedRecordNanoseconds }.sorted { $0.stamp > $1.stamp }
-        return fresh.prefix(Self.maxClosed).flatMap { record in
-            [
+        return records.sorted { $0.used > $1.used }.flatMap { stored in
+            var record = stored
+            // Uses are replicated rarely.
+            record.used = now
+            return [
                 zones[record.key.owner].map { DatapathConnection(client: record, in: $0) },
                 zones[record.value.server].map { DatapathConnection(server: record, in: $0) },
             ].compactMap { $0 }

@@ -82,7 +82,10 @@ extension ConnectionCollector {
         let entry = found.label.isReservation ? followingRows(found, at: port, &batch) : found
         let key = EntryKey(owner: fabric.trackingID(of: port), entry.tuple)
         if entry.phase.hasEnded {
-            if let known = state.record(key) { end(known, &batch) }
+            guard let known = state.record(key) else { return }
+            // A barrier may still need the record of this closed entry.
+            let isCurrent = known.value.phase == entry.phase && entry.isCopied(by: known.value)
+            if !isCurrent { end(known, &batch) }
             return
         }
         if yieldsToTakeover(entry, key, &batch) { return }
@@ -176,7 +179,7 @@ extension ConnectionCollector {
     }
 
     func end(_ record: StoredRecord, _ batch: inout Batch) {
-        guard !record.value.phase.hasEnded else { return }
+        guard record.value.isRestorable else { return }
         // A record that is about to expire everywhere needs no message.
         let expiry = record.used + UInt64(record.value.lifetimeSeconds) * 1_000_000_000
         if record.value.label.isDNS || (batch.now..<batch.now + StateLimits.comparedNanoseconds).contains(expiry) {
@@ -184,6 +187,7 @@ extension ConnectionCollector {
         }
         var ended = record.value
         (ended.phase, ended.lifetimeSeconds) = (.closed, Self.endedSeconds)
+        ended.traits.remove(.followsPort)
         _ = state.publish(record.key, ended, used: batch.now, newEntries: &batch.entries)
     }
 

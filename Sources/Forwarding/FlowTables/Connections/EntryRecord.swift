@@ -64,6 +64,9 @@ package struct EntryRecord: Equatable, Sendable {
     /// Whether the server's entry names the edge where the client came in, and other edges can take its place.
     package var hasNamedEdge: Bool { traits.contains(.external) || claimant & TrackingLabel.edgeFlag != 0 }
 
+    /// Whether a barrier may make entries from it.
+    package var isRestorable: Bool { !phase.hasEnded || traits.contains(.followsPort) }
+
     /// Whether the connection is alive, and rows don't own it.
     package var isOwnedByEntry: Bool { !phase.hasEnded && !label.isReservation }
 }
