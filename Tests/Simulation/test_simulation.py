@@ -67,9 +67,23 @@ def test_a_udp_session_is_not_taken_for_an_earlier_one(seed):
     param(29, id="a-crash-during-the-handshake-of-a-successor-at-another-edge"),
     param(43, id="a-flush-at-the-server-during-the-handshake-of-a-successor"),
     param(552, id="an-icmp-error-ignores-the-closed-entry-of-a-predecessor"),
+    param(610, id="a-session-that-began-in-fragments-has-a-complete-record"),
+    param(697, id="a-fragmented-reply-waits-for-the-rows-of-its-hand-over"),
+    param(770, id="a-restart-restores-no-closed-predecessor"),
+    param(821, id="a-moved-request-renews-no-rows-of-a-predecessor"),
+    param(968, id="a-reopened-connection-gets-the-snat-address-of-its-uplink"),
 ])
 def test_edge_seed(seed):
     simulate("tracking", "--edges", "--from", 17989140000000 + seed, "--seeds", 1)
+
+
+@mark.long
+@mark.parametrize("seed", [
+    param(724, id="a-flush-loses-the-end-of-a-predecessor-to-another-server"),
+    param(900, id="a-restarted-hairpin-session-keeps-its-clients-address"),
+])
+def test_dense_seed(seed):
+    simulate("tracking", "--dense", "--from", 17989140000000 + seed, "--seeds", 1)
 
 
 @mark.long

@@ -39,7 +39,9 @@ extension ConnectionCollector {
         let records = state.records { key, record in
             record.traits.contains(.followsPort) && (zones[key.owner] != nil || zones[record.server] != nil)
         }
-        return records.sorted { $0.used > $1.used }.flatMap { stored in
+        // The client may have opened the same tuple at another edge since, and that connection may move here.
+        let current = records.filter { state.rival(of: $0)?.key.tuple != $0.key.tuple }
+        return current.sorted { $0.used > $1.used }.flatMap { stored in
             var record = stored
             // Uses are replicated rarely.
             record.used = now

@@ -37,7 +37,12 @@ extension ConnectionCollector {
     }
 
     /// `nil` if a reservation's rows have expired, or are still on another host.
-    func lifeOfRows(_ entry: DatapathConnection, at port: PortIndex, _ batch: inout Batch) -> ConnectionLife? {
+    ///
+    /// - Parameter renewsRows: whether the reservation's last use counts for its rows. It must not while a packet waits for the
+    ///   other hosts, because that packet may belong to a later connection with the same tuple.
+    func lifeOfRows(_ entry: DatapathConnection, at port: PortIndex, renewsRows: Bool = false, _ batch: inout Batch)
+        -> ConnectionLife?
+    {
         var rows = record(of: entry, at: port, batch.view)?.rows
         var hasSeveralExits = false
         if case .delivered(let path) = entry.route(from: port, &batch.simulator) {
@@ -57,7 +62,7 @@ extension ConnectionCollector {
             }
         }
         // After a hand-over, the server's entry may still carry the replies. They pass the reservation, but not the rows.
-        if !life.isFinished, entry.used > life.used + Self.rowLagNanoseconds {
+        if renewsRows, !life.isFinished, entry.used > life.used + Self.rowLagNanoseconds {
             state.keepAlive(rows ?? [], used: entry.used, newEntries: &batch.entries)
         }
         return life

@@ -99,7 +99,7 @@ extension ConnectionCollector {
     /// Removes an entry whose lifetime is over, and parks one that the table would drop too early. Returns whether it stays.
     private func enforceLifetime(of entry: DatapathConnection, at port: PortIndex, _ batch: inout Batch) -> Bool {
         let isReservation = entry.label.isClient && entry.label.isReservation
-        let life = isReservation ? lifeOfRows(entry, at: port, &batch) : nil
+        let life = isReservation ? lifeOfRows(entry, at: port, renewsRows: true, &batch) : nil
         var current = isReservation ? entry.following(life) : entry
         // A server's entry must keep the tuple for as long as its owner does. It sees neither fragments nor the owner's restores.
         if !entry.label.isClient, entry.tuple.ipProtocol == IPProtocol.udp,

@@ -270,6 +270,12 @@ extension PacketThread {
             mayHaveMoved || label(of: query.tuple, at: port) != nil
         {
             need = .freshRecord
+        } else if let record, attempt.hasQueried, record.value.label.isReservation {
+            // The reply to the query had the record of a hand-over, but not its rows, which this host couldn't name then.
+            for row in record.rows where state.life(of: row, now: now) == nil {
+                simulator.noteMissing(MissedState(row))
+                need = .freshRecord
+            }
         }
         if need != .nothing || isSuspect && !isAnswered { simulator.noteMissing(.entry(query)) }
         return need

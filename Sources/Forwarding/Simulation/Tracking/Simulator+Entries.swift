@@ -32,6 +32,8 @@ extension Simulator {
         let request = SimulatedPacket(FlowKey(tuple, from: label.clientMAC, to: label.nextHopMAC))
         if label.isReservation {
             walk(request, at: port)
+            // Fragments record no next hop, so a whole request of their session may still begin that row.
+            if !verdict.translations.isEmpty { verdict.connections.removeAll(where: \.isNew) }
             guard isKnownConnection, let delivery = soleDelivery else { return .blocked }
             return .delivered(
                 EntryPath(server: delivery.port, delivered: delivery.key.tuple, rows: verdict.pathRows))

@@ -173,7 +173,8 @@ extension Simulator {
             else { continue }
             return candidate.sourcePort
         }
-        return nil
+        // A connection that restarts keeps its port, which is none of these if an entry has chosen it.
+        return notesDirectNeighbors ? freeSourcePort(for: tuple, of: original, place) : nil
     }
 
     /// Whether the bridge between client and server is sure to see the answers, because there is no other path between them.

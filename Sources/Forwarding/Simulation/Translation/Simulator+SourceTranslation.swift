@@ -87,7 +87,9 @@ extension Simulator {
     private mutating func needsOtherAddress(
         than match: TranslationMatch, _ target: TargetRecord?, _ place: FilterContext, toward next: IPAddress
     ) -> Bool {
-        guard isOpening, match.isEnding, match.side == .original, let target,
+        // Rows learn of a FIN with a delay, but conntrack gives up the reservation of an ended connection for a SYN at once.
+        let hasEnded = match.isEnding || original.trackingPass != nil && original.trackingMatch == nil
+        guard isOpening, hasEnded, match.side == .original, let target,
             let request = sourceRequest(target, key.tuple, place, toward: next)
         else { return false }
         let address = match.reply.destination

@@ -200,6 +200,16 @@ extension TrackingCluster {
         }
     }
 
+    /// The tuples at their servers of the live records that a host has written for a client's tuple.
+    func recordedDeliveries(of tuple: ConnectionTuple, by host: FlowHost) -> Set<ConnectionTuple> {
+        let records = hosts.compactMap(\.node?.table).flatMap { table in
+            table.records { key, record in
+                key.tuple == tuple && record.host == .host(host.name) && !record.phase.hasEnded
+            }
+        }
+        return Set(records.map(\.value.delivered))
+    }
+
     /// Whether a host has rows of a connection that no other host has yet, while those may have an earlier version.
     ///
     /// - Parameter seen: its requests as the server gets them.

@@ -22,6 +22,12 @@ extension TrackingWorld {
             else { continue }
             unended.insert(seen)
         }
+        // The same for a predecessor whose client has opened its tuple again, and reached another server.
+        for one in connections where !keepsEntries && one.isTCP && isMeant(one) && cluster.host(of: one.client) === host
+        {
+            guard let seen = one.seen?.tuple else { continue }
+            unended.formUnion(cluster.recordedDeliveries(of: one.tuple, by: host).subtracting([seen]))
+        }
         for (index, one) in connections.enumerated() where isMeant(one) {
             guard let arrival = one.seen, case let seen = arrival.tuple else { continue }
             if !keepsEntries, !one.phase.isAnswered, cluster.host(of: arrival.port) === host {
