@@ -72,6 +72,8 @@ def test_a_udp_session_is_not_taken_for_an_earlier_one(seed):
     param(770, id="a-restart-restores-no-closed-predecessor"),
     param(821, id="a-moved-request-renews-no-rows-of-a-predecessor"),
     param(968, id="a-reopened-connection-gets-the-snat-address-of-its-uplink"),
+    param(370, id="a-syn-removes-a-closed-predecessor-at-another-uplink-of-its-host"),
+    param(484, id="a-barrier-ignores-the-stale-claim-of-an-open-connection"),
 ])
 def test_edge_seed(seed):
     simulate("tracking", "--edges", "--from", 17989140000000 + seed, "--seeds", 1)

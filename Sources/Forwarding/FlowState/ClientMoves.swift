@@ -11,8 +11,10 @@ package final class ClientMoves: Sendable {
     package struct News: Sendable {
         /// This host's entries whose connections other hosts have handed to rows.
         package var takeovers: Set<EntryKey> = []
-        /// TCP connections that servers have accepted through other hosts' ports, from clients that may move.
+        /// TCP connections that servers have accepted from clients that may move.
         package var accepted: [EntryKey] = []
+        /// TCP connections of such clients that have got a record, even before the server's reply.
+        package var opened: [EntryKey] = []
         /// UDP sessions that rows have taken from an entry. They count as answered from then on.
         package var handedOver: Set<EntryKey> = []
         /// The client prefixes that may have gained an owner.
@@ -51,9 +53,10 @@ package final class ClientMoves: Sendable {
             if let new, new.label.isReservation, new.phase == .answered, old?.isOwnedByEntry != false {
                 state.news.handedOver.insert(key)
             }
-            if let new, new.isAcceptedAtEdge, old?.isAcceptedAtEdge != true, new.host != state.localHost {
+            if let new, new.isAcceptedAtEdge, old?.isAcceptedAtEdge != true {
                 state.news.accepted.append(key)
             }
+            if let new, new.isOpenedAtEdge, old?.isOpenedAtEdge != true { state.news.opened.append(key) }
             for prefix in added {
                 let owners = state.owners[prefix] ?? Owners()
                 if owners.count == 0 || !owners.areAll(key.owner) { state.news.prefixes.insert(prefix) }
@@ -101,7 +104,10 @@ package final class ClientMoves: Sendable {
 }
 
 extension EntryRecord {
-    var isAcceptedAtEdge: Bool {
-        (hasNamedEdge || !traits.contains(.clientOwnsAddress)) && (phase == .synReceived || phase == .open)
+    var isOpenedAtEdge: Bool {
+        (hasNamedEdge || !traits.contains(.clientOwnsAddress)) && !isClaim
+            && (phase == .synSent || phase == .synReceived || phase == .open)
     }
+
+    var isAcceptedAtEdge: Bool { isOpenedAtEdge && phase != .synSent }
 }

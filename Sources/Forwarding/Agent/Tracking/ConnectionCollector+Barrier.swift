@@ -209,7 +209,9 @@ extension ConnectionCollector {
     /// those that may have been answered since their record was written.
     private func rank(of record: StoredRecord, mayBeAnswered: Bool) -> Int {
         let claim = state.record(EntryKey(owner: record.value.server, record.value.delivered))?.value
-        if let claim, claim.isClaim, claim.claimant == record.value.claimant { return 3 }
+        // A claim outlasts the handshake that it was written for, and the server may have given the tuple to another client since.
+        let isPastHandshake = record.value.phase == .open || record.value.phase == .closing
+        if let claim, claim.isClaim, claim.claimant == record.value.claimant, !isPastHandshake { return 3 }
         // A crash may have taken a reservation's rows, and brought back those of an earlier connection to another server.
         if record.value.label.isReservation, record.value.translated.destination != record.value.delivered.destination {
             return 0

@@ -54,8 +54,9 @@ extension ConnectionCollector {
     }
 
     /// The same for closed entries, which have no live records. They would send a successor's packets to their own server.
-    func removeClosedPredecessors(of accepted: [EntryKey], now: UInt64) {
-        if accepted.isEmpty { return }
+    /// A SYN suffices, as it does in their own zone.
+    func removeClosedPredecessors(of opened: [EntryKey], now: UInt64) {
+        if opened.isEmpty { return }
         let view = view.withLock { $0 }
         var zonesByPeer: [Tag: [UInt16]] = [:]
         var outside: [(zone: UInt16, port: PortIndex)] = []
@@ -66,8 +67,10 @@ extension ConnectionCollector {
                 zonesByPeer[view.fabric.trackingID(of: peer), default: []].append(zone)
             }
         }
-        for key in accepted {
-            let ofVIP = outside.filter { view.fabric.isExternal(key.tuple, at: $0.port) }.map(\.zone)
+        for key in opened {
+            let ofVIP = outside.filter {
+                view.fabric.isExternal(key.tuple, at: $0.port) && view.fabric.trackingID(of: $0.port) != key.owner
+            }.map(\.zone)
             for zone in zonesByPeer[key.owner, default: []] + ofVIP {
                 guard let entry = tracker.find(key.tuple, in: zone, now: now), entry.tuple == key.tuple,
                     entry.label.isClient, !entry.label.isReservation, entry.phase == .closed

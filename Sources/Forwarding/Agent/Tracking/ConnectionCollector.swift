@@ -208,7 +208,7 @@ package final class ConnectionCollector: Sendable {
             publishYoung(&progress, now: now)
             followTakeovers(moves.takeovers, now: now)
             removePredecessors(of: moves.accepted, now: now)
-            removeClosedPredecessors(of: moves.accepted, now: now)
+            removeClosedPredecessors(of: moves.opened, now: now)
             keepServerEntries(of: moves.handedOver, now: now)
             if !moves.prefixes.isEmpty { post(.invalidate(moves.prefixes)) }
             if now >= progress.nextSweep, !omissions.contains(.sweeps) {
