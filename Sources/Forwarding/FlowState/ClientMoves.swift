@@ -13,7 +13,7 @@ package final class ClientMoves: Sendable {
         package var takeovers: Set<EntryKey> = []
         /// TCP connections that servers have accepted from clients that may move.
         package var accepted: [EntryKey] = []
-        /// TCP connections of such clients that have got a record, even before the server's reply.
+        /// TCP connections of such clients that have a record, even before the server's reply.
         package var opened: [EntryKey] = []
         /// UDP sessions that rows have taken from an entry. They count as answered from then on.
         package var handedOver: Set<EntryKey> = []

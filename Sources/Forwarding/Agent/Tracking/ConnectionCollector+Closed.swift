@@ -40,7 +40,10 @@ extension ConnectionCollector {
             record.traits.contains(.followsPort) && (zones[key.owner] != nil || zones[record.server] != nil)
         }
         // The client may have opened the same tuple at another edge since, and that connection may move here.
-        let current = records.filter { state.rival(of: $0)?.key.tuple != $0.key.tuple }
+        let current = records.filter { record in
+            guard let rival = state.rival(of: record), rival.key.tuple == record.key.tuple else { return true }
+            return rival.used < record.used
+        }
         return current.sorted { $0.used > $1.used }.flatMap { stored in
             var record = stored
             // Uses are replicated rarely.

@@ -54,7 +54,7 @@ extension ConnectionCollector {
     }
 
     /// The same for closed entries, which have no live records. They would send a successor's packets to their own server.
-    /// A SYN suffices, as it does in their own zone.
+    /// The successor's SYN is enough, because conntrack also replaces a closed entry on a SYN.
     func removeClosedPredecessors(of opened: [EntryKey], now: UInt64) {
         if opened.isEmpty { return }
         let view = view.withLock { $0 }
@@ -68,8 +68,11 @@ extension ConnectionCollector {
             }
         }
         for key in opened {
+            // The tuple alone proves nothing: any tenant can use a VIP's address inside its own network.
+            let isExternal = state.record(key)?.value.traits.contains(.external) == true
             let ofVIP = outside.filter {
-                view.fabric.isExternal(key.tuple, at: $0.port) && view.fabric.trackingID(of: $0.port) != key.owner
+                isExternal && view.fabric.isExternal(key.tuple, at: $0.port)
+                    && view.fabric.trackingID(of: $0.port) != key.owner
             }.map(\.zone)
             for zone in zonesByPeer[key.owner, default: []] + ofVIP {
                 guard let entry = tracker.find(key.tuple, in: zone, now: now), entry.tuple == key.tuple,

@@ -271,7 +271,7 @@ extension PacketThread {
         {
             need = .freshRecord
         } else if let record, attempt.hasQueried, record.value.label.isReservation {
-            // The reply to the query had the record of a hand-over, but not its rows, which this host couldn't name then.
+            // The first query returned the record of a hand-over. Query again for the rows that it lists.
             for row in record.rows where state.life(of: row, now: now) == nil {
                 simulator.noteMissing(MissedState(row))
                 need = .freshRecord

@@ -173,8 +173,11 @@ extension Simulator {
             else { continue }
             return candidate.sourcePort
         }
-        // A connection that restarts keeps its port, which is none of these if an entry has chosen it.
-        return notesDirectNeighbors ? freeSourcePort(for: tuple, of: original, place) : nil
+        // A restarted connection keeps its port, which is outside this range if the datapath chose it.
+        guard notesDirectNeighbors, let port = freeSourcePort(for: tuple, of: original, place) else { return nil }
+        var reply = tuple.reversed
+        reply.destinationPort = port
+        return others.allSatisfy { state.translation(reply, zone: $0) == nil } ? port : nil
     }
 
     /// Whether the bridge between client and server is sure to see the answers, because there is no other path between them.

@@ -87,13 +87,21 @@ extension Simulator {
     private mutating func needsOtherAddress(
         than match: TranslationMatch, _ target: TargetRecord?, _ place: FilterContext, toward next: IPAddress
     ) -> Bool {
-        // Rows learn of a FIN with a delay, but conntrack gives up the reservation of an ended connection for a SYN at once.
-        let hasEnded = match.isEnding || original.trackingPass != nil && original.trackingMatch == nil
-        guard isOpening, hasEnded, match.side == .original, let target,
+        guard isOpening, match.side == .original, let target, match.isEnding || hasEndedReservation(),
             let request = sourceRequest(target, key.tuple, place, toward: next)
         else { return false }
         let address = match.reply.destination
         return address < request.first || address > request.first.advanced(by: request.count - 1)
+    }
+
+    /// Whether a SYN has found no entry, although its tuple has the record of a reservation. Rows and records learn of a FIN
+    /// with a delay, but conntrack drops the entry of an ended connection for a SYN at once.
+    private mutating func hasEndedReservation() -> Bool {
+        guard original.trackingPass != nil, original.trackingMatch == nil, current.ingressPort >= 0 else {
+            return false
+        }
+        let client = fabric.trackingID(of: PortIndex(current.ingressPort))
+        return state.record(of: original.tuple, sentBy: client)?.value.label.isReservation == true
     }
 
     /// Versions up to 0.5 apply NAT rules at a floating IP's other uplinks. Their connections keep that source.
