@@ -1,7 +1,7 @@
 """A seeded search for frames that cross a host's boundary.    crossings.py BINARY     SELVAGE_SEED, STEPS (12)
 
-A machine sends random frames all the time, while its port and its node go through random changes. After each change, random
-senders send tunnel packets to the host. Two rules must hold:
+A machine sends random frames all the time, and another host sends tunnel packets. Meanwhile, the machine's port and node go
+through random changes. After each change, random senders send tunnel packets to the host. Two rules must hold:
 
 * No frame of a machine arrives in its host's own stack.
 * No tunnel packet is delivered unless a host of the cluster is its source.
@@ -107,6 +107,8 @@ class Search:
                     self.sent += 1
                 except OSError:  # The other end dropped it.
                     pass
+            for tunnel in ("vxlan", "gre"):
+                hosts.send_ip("h2", ipv4("192.0.2.2", "192.0.2.1", *wrapped(tunnel, self.key, VICTIM, b"remote")))
             time.sleep(0.004)
 
     def draw(self, ports):

@@ -115,8 +115,9 @@ package final class KernelDatapath: Datapath, @unchecked Sendable {  // `control
     package func destroy() throws {
         stop()
         try state.withLock { _ in
+            try KernelDatapath.removeTunnels()
             try control.remove(name)
-            try KernelDatapath.removeTunnels(encryption)
+            try encryption.end()
         }
     }
 
@@ -125,8 +126,8 @@ package final class KernelDatapath: Datapath, @unchecked Sendable {  // `control
     ///
     /// - Returns: whether anything was removed.
     package static func removeRemains(of name: String) throws -> Bool {
+        var hasRemains = try removeTunnels()
         // Without this interface there is no datapath. Asking openvswitch would load its module.
-        var hasRemains = false
         if interfaceExists(name), let control = try? KernelControl() {
             do {
                 try control.remove(name)
@@ -136,15 +137,16 @@ package final class KernelDatapath: Datapath, @unchecked Sendable {  // `control
                 // The interface belongs to no datapath.
             }
         }
-        return try removeTunnels(KernelKeys()) || hasRemains
+        try KernelKeys().end()
+        return hasRemains
     }
 
+    /// Call this before removing the datapath. A tunnel interface that is no port passes its frames to the host's stack.
     @discardableResult
-    private static func removeTunnels(_ encryption: KernelKeys) throws -> Bool {
+    private static func removeTunnels() throws -> Bool {
         let route = try RouteNetlink()
         let own = try route.links().map(\.name).filter(isOwn)
         for interface in own { try route.remove(interface) }
-        try encryption.end()
         return !own.isEmpty
     }
 
@@ -263,10 +265,11 @@ package final class KernelDatapath: Datapath, @unchecked Sendable {  // `control
             let interface =
                 state.ports.removeValue(forKey: port.value)?.interface.name
                 ?? (try? control.ports())?.first { $0.number == port.value }?.name
-            try control.removePort(port.value)
+            // The interface goes first, for the same reason as in `removeTunnels`.
             if let interface, KernelDatapath.isOwn(interface) {
                 DroppedErrors.unlessGone("a tunnel interface is left behind") { try RouteNetlink().remove(interface) }
             }
+            try control.removePort(port.value)
             if interface == TunnelEnclave.interface { try encryption.end() }
         }
     }
