@@ -36,17 +36,9 @@ import Wire
         var shares: [String: Int] = [:]
         for source in UInt16(40_000)..<40_200 {
             let frame = host.packet(ipProtocol, client, "203.0.113.99", source, "203.0.113.10", 80, via: "t/gw/out")
-            frame.withUnsafeBytes { bytes in
-                var layout = PacketLayout()
-                var key = FlowKey(parsing: bytes.bytes, layout: &layout)
-                key.recirculationID = TrackingPass(.sent, zone: zone).id
-                simulator.simulate(
-                    SimulatedPacket(key: key, layout: layout, bytes: bytes.bytes, length: layout.networkLength),
-                    at: host.port(client))
-            }
-            for learned in simulator.verdict.learned { host.state.learn(learned) }
-            guard case .local(let port)? = simulator.verdict.outputs.first?.destination else { continue }
-            shares["\(host.fabric.path(port)) \(simulator.verdict.tracking == nil ? "slow" : "fast")", default: 0] += 1
+            let verdict = host.sendUnmatched(frame, at: client, zone: zone, by: &simulator)
+            guard case .local(let port)? = verdict.outputs.first?.destination else { continue }
+            shares["\(host.fabric.path(port)) \(verdict.tracking == nil ? "slow" : "fast")", default: 0] += 1
         }
         #expect(shares == ["t/a/one fast": 100, "t/a/two slow": 100])
     }

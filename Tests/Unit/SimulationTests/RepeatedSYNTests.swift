@@ -24,16 +24,8 @@ import Wire
         let zone = try #require(scope.zones[host.fabric.tag(host.port(client))])
         var simulator = Simulator(fabric: host.fabric, state: state, scope: scope)
         let frame = host.packet(IPProtocol.tcp, client, "10.0.1.11", 40_000, "203.0.113.99", 80, via: "t/gw/a")
-        frame.withUnsafeBytes { bytes in
-            var layout = PacketLayout()
-            var key = FlowKey(parsing: bytes.bytes, layout: &layout)
-            key.recirculationID = TrackingPass(.sent, zone: zone).id
-            simulator.simulate(
-                SimulatedPacket(key: key, layout: layout, bytes: bytes.bytes, length: layout.networkLength),
-                at: host.port(client))
-        }
-        for learned in simulator.verdict.learned { state.learn(learned) }
-        return simulator.verdict.translations.first?.reply.destination
+        let verdict = host.sendUnmatched(frame, at: client, zone: zone, by: &simulator)
+        return verdict.translations.first?.reply.destination
     }
 
     @Test func `a live slow-path connection keeps its SNAT address after the rule changes`() throws {

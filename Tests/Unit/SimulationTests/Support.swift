@@ -46,9 +46,23 @@ final class TestHost {
     /// The same by a simulator that has simulated other packets before, as those of packet threads have.
     func send(_ frame: [UInt8], at name: String, by simulator: inout Simulator) -> Verdict {
         simulator.isTracing = true
+        return simulate(frame, at: name, recirculationID: 0, by: &simulator)
+    }
+
+    /// Simulates a frame that conntrack has looked up in its port's zone without a match, and learns the result.
+    func sendUnmatched(_ frame: [UInt8], at name: String, zone: UInt16, by simulator: inout Simulator) -> Verdict {
+        let verdict = simulate(frame, at: name, recirculationID: TrackingPass(.sent, zone: zone).id, by: &simulator)
+        for learned in verdict.learned { state.learn(learned) }
+        return verdict
+    }
+
+    private func simulate(_ frame: [UInt8], at name: String, recirculationID: UInt32, by simulator: inout Simulator)
+        -> Verdict
+    {
         frame.withUnsafeBytes { bytes in
             var layout = PacketLayout()
-            let key = FlowKey(parsing: bytes.bytes, layout: &layout)
+            var key = FlowKey(parsing: bytes.bytes, layout: &layout)
+            key.recirculationID = recirculationID
             let length = layout.networkLength > 0 ? layout.networkLength : max(0, bytes.count - Int(layout.network))
             simulator.simulate(
                 SimulatedPacket(key: key, layout: layout, bytes: bytes.bytes, length: length), at: port(name))
