@@ -18,6 +18,8 @@ from cluster import Cluster, wait_for  # noqa: E402
 FIGURES = os.path.join(HERE, "figures.txt")
 KINDS = ["bridge", "routers", "stateful"]
 SHORT, LONG = 1000, 3000
+# A node trims its heap every ten seconds. Until the trim that follows its start, it may or may not hold 2 MB that it has freed.
+TRIM_SECONDS = 10
 ALLOCATORS = {"malloc", "calloc", "realloc", "aligned_alloc", "posix_memalign"}
 # The C library copies memory with the widest registers that the CPU has. These settings make all CPUs copy alike.
 ENVIRONMENT = {
@@ -67,7 +69,7 @@ def packets(binary, work):
 
 
 def memory(binary, work):
-    """Memory that a node of its own has for itself, MB, as soon as that grows by less than a hundredth in two seconds."""
+    """Memory that a node of its own has for itself, MB, once it has trimmed its heap and is steady for two seconds."""
     cluster = Cluster(binary, work)
     try:
         cluster.found("n1")
@@ -77,7 +79,7 @@ def memory(binary, work):
             text = open(f"/proc/{process}/status").read()
             seen.append((time.monotonic(), int(re.search(r"RssAnon:\s+(\d+)", text)[1])))
             recent = [size for when, size in seen if when > seen[-1][0] - 2]
-            return seen[-1][0] - seen[0][0] > 2 and max(recent) < 1.01 * min(recent)
+            return seen[-1][0] - seen[0][0] > TRIM_SECONDS + 2 and max(recent) < 1.01 * min(recent)
 
         wait_for(rests, 60, "a node at rest")
         return {"node.memory": seen[-1][1] / 1024}
