@@ -146,7 +146,13 @@ package final class KernelDatapath: Datapath, @unchecked Sendable {  // `control
     private static func removeTunnels() throws -> Bool {
         let route = try RouteNetlink()
         let own = try route.links().map(\.name).filter(isOwn)
-        for interface in own { try route.remove(interface) }
+        for interface in own {
+            do {
+                try route.remove(interface)
+            } catch let error as SystemError where error.code == ENODEV {
+                // The enclave's interface goes with its namespace, which the kernel removes in the background.
+            }
+        }
         return !own.isEmpty
     }
 
