@@ -57,6 +57,12 @@ extension Fabric {
         }.map { PortIndex($0) }
     }
 
+    /// The ports through which the router of an outside port reaches the other hosts.
+    package func otherOutsidePorts(of index: PortIndex) -> [PortIndex] {
+        tables.portsOfRouter[Int(ports[Int(index.value)].device)]
+            .filter { $0 != index.value && ports[Int($0)].isOutside }.map { PortIndex($0) }
+    }
+
     /// The tag of a port's bridge or router.
     package func device(of port: PortIndex) -> Tag {
         let record = ports[Int(port.value)]

@@ -218,6 +218,18 @@ import Wire
         #expect(host.ports.count == 4096 && host.ports.last == 4096)
     }
 
+    @Test func `one tenant's closed connections leave room for another's that move with them`() throws {
+        let host = try Host()
+        host.open(1...10, of: "u")
+        host.close(1...10, of: "u")
+        host.wait(seconds: 2)
+        host.open(1...5000)
+        host.close(1...5000)
+        host.follow(try Host.fabric(clientHost: "h2"))
+        host.follow(try Host.fabric())
+        #expect(host.entries(of: "u").count == 10 && host.ports.count == 4086)
+    }
+
     @Test func `before the cluster's upgrade, inherited entries become reservations and no record is written`() throws {
         let host = try Host(hasRecords: false)
         host.open([1])

@@ -18,10 +18,8 @@ extension ConnectionCollector {
     func publishClosed(sharedBy hosts: Int = 1, _ batch: inout Batch) {
         guard batch.view.scope.hasRecords else { return }
         let fabric = batch.view.fabric
-        let entries = batch.closedEntries.filter { !$0.label.isReservation && $0.isConsistent }.sorted {
-            $0.used < $1.used
-        }
-        for entry in entries.suffix(Self.maxClosed / max(1, hosts)) {
+        let entries = batch.closedEntries.filter { !$0.label.isReservation && $0.isConsistent }
+        for entry in latestOfEachTenant(entries, limit: Self.maxClosed / max(1, hosts), batch.view) {
             guard let port = batch.view.port(entry.zone), !state.isRestoring(fabric.ports[Int(port.value)].tunnelKey),
                 case .delivered(let path) = entry.route(from: port, &batch.simulator)
             else { continue }
@@ -32,6 +30,20 @@ extension ConnectionCollector {
             record.traits.insert(.followsPort)
             _ = state.publish(key, record, used: entry.used, newEntries: &batch.entries)
         }
+    }
+
+    /// Takes each tenant's most recently used entries in turn, so that no tenant displaces another's.
+    private func latestOfEachTenant(_ entries: [DatapathConnection], limit: Int, _ view: View) -> [DatapathConnection] {
+        let byTenant = Dictionary(grouping: entries) { entry in
+            view.port(entry.zone).map {
+                view.fabric.owner(of: $0, serving: view.fabric.port(ofKey: entry.label.peer)).tenant
+            }
+        }
+        // Tenants are sorted, so that the result doesn't depend on the dictionary's order.
+        let ranked = byTenant.sorted { $0.key?.bits ?? 0 < $1.key?.bits ?? 0 }.flatMap { _, own in
+            own.sorted { $0.used < $1.used }.reversed().enumerated()
+        }
+        return ranked.sorted { $0.offset < $1.offset }.prefix(limit).map(\.element).reversed()
     }
 
     /// - Parameter zones: by their ports' ``Fabric/trackingID(of:)``.

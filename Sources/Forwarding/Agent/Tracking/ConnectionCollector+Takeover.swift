@@ -68,11 +68,12 @@ extension ConnectionCollector {
             }
         }
         for key in opened {
-            // The tuple alone proves nothing: any tenant can use a VIP's address inside its own network.
-            let isExternal = state.record(key)?.value.traits.contains(.external) == true
-            let ofVIP = outside.filter {
-                isExternal && view.fabric.isExternal(key.tuple, at: $0.port)
-                    && view.fabric.trackingID(of: $0.port) != key.owner
+            // The tuple alone proves nothing: other tenants can use the VIP's address, in their networks or on other hosts.
+            let ofVIP = outside.filter { edge in
+                view.fabric.isExternal(key.tuple, at: edge.port)
+                    && view.fabric.otherOutsidePorts(of: edge.port).contains {
+                        view.fabric.trackingID(of: $0) == key.owner
+                    }
             }.map(\.zone)
             for zone in zonesByPeer[key.owner, default: []] + ofVIP {
                 guard let entry = tracker.find(key.tuple, in: zone, now: now), entry.tuple == key.tuple,

@@ -100,7 +100,7 @@ package final class ConnectionCollector: Sendable {
         var urgent: [PeerID] = []
         var halfOpen = 0
         var claims = 0
-        /// For ``publishClosed(_:)``.
+        /// For ``publishClosed(sharedBy:_:)``.
         var closedEntries: [DatapathConnection] = []
         var hasFailoverPeers: [PortIndex: Bool] = [:]
     }
