@@ -106,11 +106,9 @@ extension PacketThread {
     /// with the same tuple, so the record that was used last counts.
     func recordAtOtherEdge(of tuple: ConnectionTuple, than port: PortIndex) -> StoredRecord? {
         let fabric = epoch.fabric
-        var edges = fabric.failoverPeers(of: port) + [port]
-        if fabric.isExternal(tuple, at: port) {
-            let router = fabric.path(port).device
-            edges = fabric.hostNames.compactMap { fabric.port(PortPath(outsideOf: router, on: $0)) }
-        }
+        let others =
+            fabric.isExternal(tuple, at: port) ? fabric.otherOutsidePorts(of: port) : fabric.failoverPeers(of: port)
+        let edges = others + [port]
         let records = edges.compactMap { state.record(EntryKey(owner: fabric.trackingID(of: $0), tuple)) }
         guard let latest = records.filter({ !$0.value.phase.hasEnded }).max(by: { $0.used < $1.used }),
             latest.value.isOwnedByEntry, latest.key.owner != fabric.trackingID(of: port)
