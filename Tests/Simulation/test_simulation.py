@@ -74,8 +74,7 @@ def test_a_udp_session_is_not_taken_for_an_earlier_one(seed):
     param(968, id="a-reopened-connection-gets-the-snat-address-of-its-uplink"),
     param(370, id="a-syn-removes-a-closed-predecessor-at-another-uplink-of-its-host"),
     param(484, id="a-barrier-ignores-the-stale-claim-of-an-open-connection"),
-    param(1071, id="a-reply-after-a-flush-ignores-the-row-of-a-collided-attempt",
-          marks=mark.xfail(strict=True, reason="the second NAT router keeps the row of the attempt")),
+    param(1071, id="a-reply-after-a-flush-ignores-a-row-that-has-missed-its-end"),
     param(1477, id="a-young-connection-moves-while-a-third-host-tracks-its-predecessor",
           marks=mark.xfail(strict=True, reason="both hosts hand over, and the predecessor can win")),
 ])

@@ -56,9 +56,7 @@ extension Simulator {
     private mutating func simulateTracked(_ packet: borrowing SimulatedPacket, at port: PortIndex, _ zone: UInt16) {
         if packet.key.trackingPass == nil {
             simulateFirstPass(packet, at: port, zone)
-        } else if packet.key.trackingMatch == nil || packet.key.isSYN,
-            state.isRestoring(portRecords[Int(port.value)].tunnelKey)
-        {
+        } else if state.isRestoring(portRecords[Int(port.value)].tunnelKey), mayLackEntry(packet.key, at: port) {
             walk(packet, at: port)
             // Known connections with SNAT have nothing to wait for.
             if verdict.translations.allSatisfy({ $0.keepsSource || $0.isNew }) { awaitRestore(of: port) }
@@ -83,6 +81,14 @@ extension Simulator {
                 for case .translation in verdict.missed { verdict.isCacheable = false }
             }
         }
+    }
+
+    /// Whether a zone that is being restored may yet get another entry for a packet.
+    private func mayLackEntry(_ key: FlowKey, at port: PortIndex) -> Bool {
+        guard let match = key.trackingMatch, !key.isSYN else { return true }
+        guard match.isReply, match.label.isReservation, !match.label.isClient else { return false }
+        // A reservation without a record stems from rows, which may have missed their connection's end.
+        return state.record(of: key.tuple, sentBy: fabric.trackingID(of: port))?.value.label.isReservation != true
     }
 
     /// Whether a port that still sends here has moved to another host.
