@@ -92,6 +92,23 @@ def test_dense_seed(seed):
 
 
 @mark.long
+@mark.xfail(strict=True, reason="known defects, named by their effects")
+@mark.parametrize("options, seed", [
+    param([], 17984647350603, id="an-idle-udp-session-that-only-replies-keep-alive-changes-its-port"),
+    param([], 17984647351060, id="a-syn-ack-is-reset-after-a-stray-segment-with-its-tuple"),
+    param(["--edges"], 17984647350008, id="a-syn-takes-a-tuple-that-is-in-use"),
+    param(["--edges"], 17989140001532, id="an-ipv6-syn-takes-a-tuple-that-is-in-use"),
+    param(["--edges"], 17984647350129, id="a-connection-changes-its-source-port-at-an-uplink"),
+    param(["--edges"], 17989140001907, id="a-connection-changes-its-source-port-at-an-announced-vip"),
+    param(["--edges"], 17989140001900, id="a-connection-to-an-announced-vip-changes-its-server"),
+    param(["--edges"], 17989140001901, id="a-reply-gets-a-vips-address-after-a-flush"),
+    param(["--edges"], 17989140001969, id="a-segment-to-an-announced-vip-is-dropped"),
+])
+def test_failing_seed(options, seed):
+    simulate("tracking", *options, "--from", seed, "--seeds", 1)
+
+
+@mark.long
 @mark.xfail(strict=True, reason="flows keep committing until the node notices the flush")
 def test_no_connection_opens_in_a_flushed_table():
     assert "met a flushed table" not in simulate("tracking", "--from", 1, "--seeds", 300)
