@@ -59,23 +59,25 @@ extension ConnectionCollector {
         if opened.isEmpty { return }
         let view = view.withLock { $0 }
         var zonesByPeer: [Tag: [UInt16]] = [:]
-        var outside: [(zone: UInt16, port: PortIndex)] = []
+        var outsideByPeer: [Tag: (zone: UInt16, port: PortIndex)] = [:]
         for zone in view.keys.keys {
             guard let port = view.port(zone) else { continue }
-            if view.fabric.ports[Int(port.value)].isOutside { outside.append((zone, port)) }
+            if view.fabric.ports[Int(port.value)].isOutside {
+                for peer in view.fabric.otherOutsidePorts(of: port) {
+                    outsideByPeer[view.fabric.trackingID(of: peer)] = (zone, port)
+                }
+            }
             for peer in view.fabric.failoverPeers(of: port) {
                 zonesByPeer[view.fabric.trackingID(of: peer), default: []].append(zone)
             }
         }
         for key in opened {
             // The tuple alone proves nothing: other tenants can use the VIP's address, in their networks or on other hosts.
-            let ofVIP = outside.filter { edge in
-                view.fabric.isExternal(key.tuple, at: edge.port)
-                    && view.fabric.otherOutsidePorts(of: edge.port).contains {
-                        view.fabric.trackingID(of: $0) == key.owner
-                    }
-            }.map(\.zone)
-            for zone in zonesByPeer[key.owner, default: []] + ofVIP {
+            var zones = zonesByPeer[key.owner, default: []]
+            if let edge = outsideByPeer[key.owner], view.fabric.isExternal(key.tuple, at: edge.port) {
+                zones.append(edge.zone)
+            }
+            for zone in zones {
                 guard let entry = tracker.find(key.tuple, in: zone, now: now), entry.tuple == key.tuple,
                     entry.label.isClient, !entry.label.isReservation, entry.phase == .closed
                 else { continue }
