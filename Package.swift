@@ -319,8 +319,9 @@ let unitTests: [Target] = [
     tests(
         "Node",
         [
-            "API", "Agent", "Consensus", "Controllers", "Endpoints", "FlowState", "Founding", "Gossip", "Linux",
-            "Manifest", "ReplicaSupport", "Simulation", "Store", "TLS", "Topology", "Wire",
+            "API", "Agent", "Consensus", "Controllers", "Endpoints", "Fabric", "FlowState", "FlowTables", "Founding",
+            "Gossip", "Linux", "Machines", "Manifest", "ReplicaSupport", "Simulation", "Store", "TLS", "Topology",
+            "Wire",
         ]),
     tests("Reachability", ["Fabric", "FlowTables", "Manifest", "Simulation", "Topology", "Wire"]),
     tests("Simulation", ["Agent", "Datapath", "Fabric", "FlowState", "FlowTables", "Manifest", "Topology", "Wire"]),

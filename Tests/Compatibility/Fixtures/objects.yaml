@@ -2,6 +2,7 @@
 # of that release's API is missing here. Hosts h1 to h4 run no node: nothing is bound, and no daemon is started.
 tunnel: gre
 mtu: 1600
+vxlanPort: 14789
 tenantLimits: { ports: 2000, logLines: 50 }
 zones:
   fast: { tunnel: vxlan, mtu: 9000 }
@@ -49,10 +50,10 @@ tenants:
           - { protocol: icmpv6, icmp: 1/4, network: "fd00::/8" }
           - { protocol: udp, port: 53, group: clients }
           - { protocol: sctp, port: 5000, addressGroup: office }
-          - { protocol: 47 }
+          - { protocol: 47, description: GRE }
         out:
           - { network: ["::/0", 0.0.0.0/0] }
-          - { id: friends, group: web }
+          - { id: friends, group: web, description: "web servers, among themselves" }
           - { protocol: udp, port: [53, 4000-4999], addressGroup: office }
           - { protocol: icmpv6, icmp: 128 }
       clients: { out: [{}] }
@@ -214,7 +215,7 @@ tenants:
           - { to: default, via: 100.64.0.1 }
         nat:
           - { id: http, protocol: tcp, destination: 203.0.113.10, destinationPort: 80, action: dnat 10.0.1.11 port 8080 }
-          - { destination: 203.0.113.11, action: dnat 10.0.1.12 }
+          - { destination: 203.0.113.11, action: dnat 10.0.1.12, description: mail }
           - { source: 10.0.1.128/25, destination: 10.0.0.0/8, action: accept }
           - { source: 10.0.1.0/25, outPort: gw/provider-edge, action: snat 203.0.113.5-203.0.113.6 }
           - { protocol: udp, source: 10.0.1.0/24, action: snat 203.0.113.7 port 1-4095 }
@@ -275,6 +276,29 @@ tenants:
             vxlan: { vni: 9000, as: 65000, peers: [192.0.2.4 as 65004] }
             peers: [{ address: 100.64.9.2, as: 65000 }]
 
+  declared:
+    protected: strict
+    portGroups: [all, some]
+    securityGroups: { closed: {}, other: {} }
+    chains: { nothing: [], other: [] }
+    bridges:
+      lan:
+        subnet: 10.0.1.0/24
+        workloads:
+          web:
+            address: 10.0.1.5/24
+            security: closed
+            allowed: 10.0.1.9
+            groups: all
+            inbound: nothing
+            outbound: nothing
+            egress: nothing
+            aliases: www
+            qos: { egress: 1M, egressBurst: 128k, ingress: 2M, ingressBurst: 256k, guarantee: 500k, dscp: 10 }
+            labels: { app: web }
+            enabled: false
+          db-*: { enabled: true }
+
   home:
     kubernetes:
       kubeconfig: /etc/selvage/home.conf
@@ -285,7 +309,10 @@ tenants:
       externalAddresses: [203.0.113.64/28]
       loadBalancerAddresses: [192.0.2.100-192.0.2.110]
       retired: true
-    chains: { near: [{ sender: same-host, action: accept }, { sender: same-port, action: accept }] }
+      dedicatedHosts: true
+      routedNetworks: [203.0.113.128/25]
+      restrictLearners: true
+    chains: { near: [{ sender: same-host, action: accept }, { sender: same-port, action: accept, description: hairpin }] }
     pools:
       www: { members: [10.0.1.11] }
       local: { locality: require, members: [{ address: 10.0.1.11, host: h1, leaving: true }] }
@@ -300,6 +327,7 @@ tenants:
         clients: [198.51.100.0/24]
         publish: true
         hosts: [h1]
+        standbyHosts: [h1]
         externalPool: local
         announce: true
         healthPort: 30443

@@ -9,6 +9,9 @@ tenants:
       answers:
         - { state: [established, related], action: accept }
         - { state: invalid, action: drop }
+    securityGroups:
+      # These connections take the fast path, so hosts record their conntrack entries.
+      ssh: { in: [{ protocol: tcp, port: 22 }] }
     pools:
       # Clients come back to their server; members are checked.
       www: { persistence: 3600, monitor: { type: tcp, delay: 0.5, timeout: 0.5 }, members: [{ address: 10.0.1.11, port: 8080 }] }
@@ -21,7 +24,8 @@ tenants:
         ra: true
         dhcp: [{ range: 10.0.1.100-10.0.1.199, lease: 86400 }, { subnet: "fd00:1::/64", range: "fd00:1::100-fd00:1::1ff", lease: 86400 }]
         ports: [www, guest]
-      clients: { subnet: [10.0.2.0/24, "fd00:2::/64"], ports: [client] }
+      clients: { subnet: [10.0.2.0/24, "fd00:2::/64"], ports: { client: {}, busy: {}, guarded: { security: ssh } } }
+      gone: {}
     routers:
       gw:
         bgp: { as: 65001, announce: [203.0.113.0/24, "2001:db8:1::/48"] }
@@ -46,6 +50,9 @@ lab:
     shop/web/www: { host: h1, address: [10.0.1.11/24, "fd00:1::11/64"], declared: false }
     shop/clients/client: { host: h2, address: [10.0.2.11/24, "fd00:2::11/64"], declared: false }
     shop/web/guest: { host: h1 }
+    # Only a workload with declared addresses borrows SNAT ports.
+    shop/clients/busy: { host: h2, address: [10.0.2.12/24, "fd00:2::12/64"] }
+    shop/clients/guarded: { host: h1, address: [10.0.2.13/24, "fd00:2::13/64"] }
   outside:
     address: [198.51.100.10/24, "2001:db8:ffff::10/64"]
     routers:

@@ -12,6 +12,7 @@ the release knows and the files lack is an error: add it to objects.yaml. Takes 
     snapshot.snap           as `selvage cluster snapshot save` writes it; nodes send each other the same
     flowstate.db            the journal of flow state of a host in the lab
     rows.json               its rows by kind: written to the file, and known to a node that read it
+    reattachments           a binding that a host of another cluster made without a quorum
     node/                   the node's other files: identity, certificate, keys (of this test only)
     export.yaml, v1/        what `selvage export` and the lists of the API answered
 """
@@ -62,12 +63,13 @@ UNSAID = {
     "ports.daemon: bird", "routers.near: False", "routers.outside: none", "routers.publish.protocol: tcp", "bridges.novaMetadata: False",
     "zones.encrypt: False", "zones.encryption: off", "zones.encryption: accepting", "zones.encryption: sending",
     "pools.locality: any", "pools.members.leaving: False", "vip-objects.announce: False", "vip-objects.publish: False",
-    "kubernetes-clusters.kubernetes.retired: False"}
+    "kubernetes-clusters.kubernetes.retired: False", "kubernetes-clusters.kubernetes.dedicatedHosts: False",
+    "kubernetes-clusters.kubernetes.restrictLearners: False", "hosts.drained: False", "protections.strict: False"}
 # Lists of the API that are not about stored data.
 NOT_STORED = (
     "/v1/node/", "/v1/watch", "/v1/openapi.json", "/v1/cluster/snapshot", "/v1/export", "/v1/interfaces", "/v1/capture", "/v1/leases",
     "/v1/map", "/v1/observe", "/v1/overview", "/v1/port-status", "/v1/reach", "/v1/routes", "/v1/rule-counts", "/v1/search",
-    "/v1/session", "/v1/traffic", "/v1/vips", "/v1/workloads", "/v1/published", "/v1/history/latest")
+    "/v1/session", "/v1/traffic", "/v1/vips", "/v1/workloads", "/v1/published", "/v1/history/latest", "/v1/suggest")
 # Joins a group of each family and stays in it.
 JOIN = """
 import socket, struct, time
@@ -75,6 +77,25 @@ number = socket.if_nametoindex("eth0")
 v4, v6 = socket.socket(socket.AF_INET, socket.SOCK_DGRAM), socket.socket(socket.AF_INET6, socket.SOCK_DGRAM)
 v4.setsockopt(socket.IPPROTO_IP, socket.IP_ADD_MEMBERSHIP, socket.inet_aton("239.1.1.1") + bytes(4) + struct.pack("@i", number))
 v6.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_JOIN_GROUP, socket.inet_pton(socket.AF_INET6, "ff15::1") + struct.pack("@I", number))
+time.sleep(120)
+"""
+LISTEN = """
+import socket, time
+server = socket.create_server(("::", 22), family=socket.AF_INET6, dualstack_ipv6=True)
+print(flush=True)
+time.sleep(120)
+"""
+# Holds connections whose conntrack entries get records, and opens others through SNAT so often that the workload borrows ports.
+BUSY = """
+import socket, time
+held = [socket.create_connection((address, 22)) for address in ("10.0.2.13", "fd00:2::13")]
+for _ in range(300):
+    for family, address in (socket.AF_INET, "198.51.100.10"), (socket.AF_INET6, "2001:db8:ffff::10"):
+        with socket.socket(family) as client:
+            client.setblocking(False)
+            client.connect_ex((address, 80))
+    time.sleep(0.01)
+print(flush=True)
 time.sleep(120)
 """
 
@@ -118,7 +139,7 @@ def record_journal(binary, directory):
 
     runtime = os.environ.get("XDG_RUNTIME_DIR", "/run")
     bases = [f"/run/selvage-labs/{lab}", f"{runtime}/selvage-labs/{lab}", f"/tmp/selvage-labs-{os.getuid()}/{lab}"]
-    joined = None
+    programs = []
     with tempfile.TemporaryDirectory(prefix="selvage-lab-") as work:
         script = pathlib.Path(work, "script")
         script.write_text("#!/bin/sh\nexit 0\n")
@@ -126,10 +147,16 @@ def record_journal(binary, directory):
         os.chmod(work, 0o755)
         try:
             subprocess.run([binary, "lab", "up", str(HERE / "traffic.yaml"), "--lab", lab], check=True)
-            joined = subprocess.Popen(execute("shop/web/www", sys.executable, "-c", JOIN))
+            programs.append(subprocess.Popen(execute("shop/web/www", sys.executable, "-c", JOIN)))
             for family in ("-4", "-6"):
                 files = ["-cf", "/dev/null", "-lf", f"{work}/leases{family}", "-pf", f"{work}/pid{family}"]
                 subprocess.run(execute("shop/web/guest", "dhclient", family, "-1", "-sf", str(script), *files, "eth0"), check=True)
+
+            for machine, source in ("shop/clients/guarded", LISTEN), ("shop/clients/busy", BUSY):
+                programs.append(subprocess.Popen(execute(machine, sys.executable, "-c", source), stdout=subprocess.PIPE))
+                assert programs[-1].stdout.readline(), f"the program in {machine} failed"
+            # The journal records that the flow state of this bridge has ended.
+            run("delete", "bridge", "shop/gone", "--wait")
 
             def is_complete():
                 kinds = json.loads(run("state", "peers", "--json"))["h1"]["kinds"]
@@ -142,13 +169,16 @@ def record_journal(binary, directory):
             fold(f"{base}/h1.data/flowstate.db", directory / "flowstate.db")
         finally:
             run("lab", "down", check=False)
-            if joined:
-                joined.kill()
-                joined.wait()
+            for program in programs:
+                program.kill()
+                program.wait()
     counts, families = written(directory / "flowstate.db")
-    for kind in ("connection", "translation", "neighbor", "affinity", "lease", "group", "route"):
+    for kind in ("connection", "translation", "neighbor", "affinity", "lease", "group", "route", "entry", "loan"):
         assert families.get(kind) == {False, True}, f"{kind} rows are not of both IPv4 and IPv6"
     assert counts.get("station") and counts.get("health"), "no station or health rows"
+    database = sqlite3.connect(f"file:{directory}/flowstate.db?immutable=1", uri=True)
+    assert database.execute("SELECT * FROM ended").fetchall(), "no ended flow state"
+    database.close()
 
 
 # The cluster.
@@ -173,6 +203,17 @@ def connect_machines(c):
         return c.get("n1", "/v1/ports/acme/web/guest")[1]["macSource"] == "learned"
 
     wait_for(is_learned, 30, "a learned MAC")
+    # Snapshots hold DHCP leases.
+    files = ["-cf", "/dev/null", "-lf", f"{c.directory}/leases", "-pf", f"{c.directory}/dhclient"]
+    subprocess.run(["ip", "link", "add", "tap8", "up", "type", "veth", "peer", "name", "leased"], check=True)
+    subprocess.run(["ip", "link", "set", "leased", "up"], check=True)
+    assert c.request("n1", "PUT", "/v1/ports/acme/web/leased", {})[0] == 201
+    c.ask("n1", "bind", "acme/web/leased", "n1", "tap8", "--wait")
+    with subprocess.Popen(["dhclient", "-d", "-sf", "/bin/true", *files, "leased"], stderr=subprocess.DEVNULL) as client:
+        try:
+            wait_for(lambda: json.loads(c.ask("n1", "get", "leases", "--json")), 30, "a DHCP lease")
+        finally:
+            client.kill()
 
     def create(kind, **fields):
         status, answer = c.request("n1", "POST", f"/neutron/v2.0/{kind}s", {kind: fields})
@@ -214,6 +255,23 @@ def own_objects(c):
     c.ask("n1", "rename", "port", "acme/metered/vm", "renamed")
     answer = c.request("n1", "PUT", "/v1/protections/home/default", {"protected": False})
     assert answer[0] == 201, answer
+
+
+def declare_and_drain(c):
+    """Stores ports whose own settings a declaration has replaced, and a drained host."""
+    own = {
+        "addresses": ["10.0.1.6/24"], "security": ["other"], "allowed": ["10.0.1.8"], "groups": ["some"], "inbound": "other",
+        "outbound": "other", "egress": "other", "aliases": ["own"], "labels": {"app": "own"}, "scheduledOn": "h1",
+        "qos": {"egress": "3M", "egressBurst": "512k", "ingress": "4M", "ingressBurst": "512k", "guarantee": "1M", "dscp": 8}}
+    bridge = c.get("n1", "/v1/bridges/declared/lan")[1]
+    assert c.request("n1", "PUT", "/v1/bridges/declared/lan", {**bridge, "workloads": []})[0] == 200
+    for number, (workload, fields) in enumerate({"web": own, "db-1": {"enabled": False}}.items()):
+        container = {"owner": "cni", "host": "h1", "interface": f"sv1{number}", "container": f"c{number}", "keep": 60, "workload": workload}
+        answer = c.request("n1", "PUT", f"/v1/ports/declared/lan/c{number}", {**container, **fields})
+        assert answer[0] == 201, answer
+    assert c.request("n1", "PUT", "/v1/bridges/declared/lan", bridge)[0] == 200
+    answer = c.request("n1", "PUT", "/v1/hosts/h3", {**c.get("n1", "/v1/hosts/h3")[1], "drained": True})
+    assert answer[0] == 200, answer
 
 
 def use_credentials(c):
@@ -260,6 +318,7 @@ def history(c):
     c.ask("n1", "state", "rotate")
     connect_machines(c)
     own_objects(c)
+    declare_and_drain(c)
     # Objects that changed, and some that went.
     c.ask("n2", "unbind", "acme/web/vm1")
     c.ask("n2", "bind", "acme/web/vm1", "h1", "tap1")
@@ -359,6 +418,32 @@ def record_cluster(binary, directory):
     database.close()
 
 
+def record_reattachments(binary, directory):
+    """A guest restarts with another interface while its host has no quorum."""
+    def plug(interface):
+        subprocess.run(["ip", "link", "add", interface, "up", "type", "veth"], check=True)
+        answer = c.request("n1", "PUT", f"/v1/interfaces/{interface}", {"port": "acme/web/vm", "migrates": True, "keep": 0}, timeout=60)
+        assert answer[0] == 200, answer
+
+    with tempfile.TemporaryDirectory(prefix="selvage-fixture-") as work:
+        c = Cluster(binary, work, first_port=17600)
+        try:
+            c.found("n1")
+            wait_for(c.leader, 20, "a leader")
+            c.join("n2", "n1", "--role", "voter")
+            wait_for(lambda: list(c.roles("n1").values()) == ["voter"] * 2, 30, "two voters")
+            pathlib.Path(work, "net.yaml").write_text("tenants: { acme: { bridges: { web: { ports: [vm] } } } }")
+            c.ask("n1", "apply", f"{work}/net.yaml")
+            plug("vnet0")
+            c.kill("n2")
+            wait_for(lambda: not c.status("n1").get("leader"), 30, "the loss of the quorum")
+            subprocess.run(["ip", "link", "delete", "vnet0"], check=True)
+            plug("vnet1")
+            shutil.copyfile(f"{c.data('n1')}/reattachments", directory / "reattachments")
+        finally:
+            c.stop()
+
+
 # What must not be missing.
 
 def check_rows(directory):
@@ -420,6 +505,7 @@ def main():
         # A lab has namespaces of its own.
         record_journal(binary, directory)
     isolate()
+    record_reattachments(binary, directory)
     record_cluster(binary, directory)
     check_rows(directory)
     rows = {"written": written(directory / "flowstate.db")[0], "known": rows_known(binary, directory / "flowstate.db")}

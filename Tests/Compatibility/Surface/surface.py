@@ -45,7 +45,7 @@ KINDS += ["tenant-defaults", "expectations"]
 # Lines that come from `of_changes`, and fields of its output that are there only at times.
 OF_CHANGES = re.compile(
     "output selvage (check|bind|unbind|migrate|describe|delete|topology|export|history|undo|confirm|use|cluster (renumber|init|join|recover|upgrade|promote|demote"
-    "|transfer|remove|keys delete|snapshot save|snapshot restore)|create|set|add|remove|edit|rename|log-level|remote) ")
+    "|transfer|remove|keys delete|snapshot save|snapshot restore)|create|set|add|remove|edit|rename|log-level|remote|undrain) ")
 TRANSIENT = ("gossip", "lastContactSeconds", "matchIndex", "replication", "problem", "wait.applied[]", "wait.lagging[]", "wait.unreachable[]")
 # A busy node leaves out the impact of an edit.
 TRANSIENT += ("impact",)
@@ -632,6 +632,10 @@ class Lab:
         yield from self.show("doctor -o json")
         wait_for(lambda: json.loads(self.run("observe", "acme/web/vm1", "tcp", "--json").stdout)["items"], 30, "observed packets")
         yield from self.show("observe -o json", "acme/web/vm1", "tcp")
+        # Caveats depend on the traffic, and remaining roles on the state of BGP sessions. Some host's leadership would always move.
+        yield from (line for line in self.show("suggest -o json", "acme/web/vm1", "--seconds", "1") if "caveats[]" not in line)
+        for host in "h1", "h2", "h3":
+            yield from (line for line in self.show("drain -o json", host, "--dry-run") if "remaining[]" not in line)
         for name, *more in ("attach", "acme/web"), ("detach", "acme/web"):
             yield from self.show(f"{name} -o json", *more, "--socket", self.socket("h1"))
         subprocess.run([self.binary, "lab", "exec", "--lab", self.name, "h1", "--", *"ip link add spare up type veth".split()], check=True)
@@ -810,6 +814,7 @@ def of_changes(binary, directory, _):
         show("rename", "pool", "far/www", "web")
         levels = json.loads(cluster.ask("n1", "log-level", "-o", "json"))
         facts.update(f"output selvage log-level -o json {field}" for field in fields_of(levels["n1"], "*"))
+        show("undrain", "h1")
         show("cluster snapshot save", saved)
         show("cluster upgrade", "--yes")
         show("cluster join", cluster.ask("n1", "cluster", "token", "--role", "learner"), *place("n2"), node=None)

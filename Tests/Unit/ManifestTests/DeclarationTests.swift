@@ -47,33 +47,6 @@ import Wire
         resource.password = "s3cret"
         topology.bridges[key.path]?.relaysMetadata = true
         topology.hosts["h1"]?.isDrained = true
-        // Released versions must be able to apply the samples' file, and lack these.
-        topology.zones["default"]?.port = 8472
-        let declaration = settings.merging(["name": "web", "address": ["10.1.0.5/16"]])
-        let additions: [(ObjectKind, String, Value)] = [
-            (Bridge.kind, "plain/off", ["workloads": [declaration]]),
-            (
-                Chain.kind, "home/near",
-                ["rules": [["action": "drop", "match": ["sender": "same-host"], "description": "a ban"]]]
-            ),
-
-        ]
-        for key in topology.keys(of: Protection.kind) {
-            let value = try #require(topology[key]).value(patchedBy: ["strict": true])
-            topology[key] = TopologyObject(key, from: value, Reading(.api), in: topology)
-        }
-        for (kind, name, patch) in additions {
-            let key = try #require(ObjectKey(kind, name))
-            let value = try #require(topology[key]).value(patchedBy: patch)
-            topology[key] = TopologyObject(key, from: value, Reading(.api), in: topology)
-        }
-        var cluster = try #require(topology.kubernetesCluster(of: "home"))
-        (cluster.settings.hasDedicatedHosts, cluster.settings.restrictsLearners) = (true, true)
-        cluster.settings.routedNetworks = [try Prefix(parsing: "198.51.100.0/24")]
-        topology[cluster.key] = TopologyObject(cluster)
-        var vip = try #require(topology.vips.announced.values.min { $0.path < $1.path })
-        vip.standbyHosts = ["h1"]
-        topology[vip.key] = TopologyObject(vip)
         topology[resource.key] = TopologyObject(resource)
         self.topology = topology
     }

@@ -128,6 +128,7 @@ import Wire
         #expect(Transaction.format(ofVersion: "0.3.0") == 4)
         #expect(Transaction.format(ofVersion: "0.4.0") == 9)
         #expect(Transaction.format(ofVersion: "0.5.0") == 14)
+        #expect(Transaction.format(ofVersion: "0.6.0") == 15)
         #expect(Transaction.format(ofVersion: "1.0") == Transaction.format)
         #expect(Transaction.format(ofVersion: "") == 2)
     }

@@ -27,7 +27,7 @@ import Topology
     }
 
     @Test func `the releases with files are among them`() {
-        #expect(Releases.all.starts(with: ["0.2.0", "0.3.0", "0.4.0", "0.5.0"]))
+        #expect(Releases.all.starts(with: ["0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0"]))
     }
 
     @Test(arguments: Releases.all) func `log, state and snapshot of a release hold what it exported`(
@@ -58,8 +58,11 @@ import Topology
         // Manifests leave out what programs manage: ports of containers and of health checks, and Neutron's objects.
         let drawn = state.topology.keys.filter { state.topology[$0]?.content.manager == nil }
         #expect(Set(drawn).subtracting(exported.topology.keys).isEmpty)
+        // A drain is no part of a manifest, and `apply` leaves it unchanged.
+        var wanted = exported.topology
+        for (name, host) in state.topology.hosts { wanted.hosts[name]?.isDrained = host.isDrained }
         let plan = Plan(
-            from: state.topology, to: exported.topology, tenants: Set(state.topology.tenants),
+            from: state.topology, to: wanted, tenants: Set(state.topology.tenants),
             others: Set(exported.topology.keys))
         let differences = plan.items.filter(\.isVisible)
         #expect(differences.isEmpty, "\(differences.map { "\($0.key): \($0.changes)" })")

@@ -23,6 +23,8 @@ package struct Transaction: Sendable, Equatable {
     private static let formatOfVersion4: UInt8 = 9
     /// The format of version 0.5.0.
     private static let formatOfVersion5: UInt8 = 14
+    /// The format of version 0.6.0.
+    private static let formatOfVersion6: UInt8 = 15
     /// The first format with flow state keys.
     package static let stateKeysFormat: UInt8 = 2
     /// The format of a cluster before its first `selvage cluster upgrade`; the one of version 0.2.0.
@@ -37,6 +39,7 @@ package struct Transaction: Sendable, Equatable {
         case (0, 3): return formatOfVersion3
         case (0, 4): return formatOfVersion4
         case (0, 5): return formatOfVersion5
+        case (0, 6): return formatOfVersion6
         default: return format
         }
     }
