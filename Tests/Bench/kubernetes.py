@@ -27,9 +27,9 @@ SYSTEM = Path(__file__).resolve().parents[1] / "System"
 # First, because this directory has modules with the same names.
 sys.path[:0] = [str(SYSTEM / "Kubernetes"), str(SYSTEM / "Cluster")]
 from api import is_ready
+from chart import crash_gaps
 from networks import IMAGE, MODES
 from probes import expect, probes, send_all
-from test_availability import crash_gaps
 from testbed import NODES, run, until
 from workloads import Workloads
 

@@ -1,43 +1,24 @@
 """The chart is no less available than Kubernetes itself."""
 import os
 import signal
-import time
-from pathlib import Path
 
 import timing
+from chart import (
+    cluster_info,
+    crash_gaps,
+    expect_network,
+    members,
+    node_events,
+    node_process,
+    passes_probe,
+    settle,
+)
+from expectations import hold
 from probes import ask, expect, probes
 from pytest import mark
-from test_chart import node_events
-from test_lifecycle import cluster_info, expect_network, members, passes_probe, settle
-from test_services import hold
 from testbed import run, until
 
 pytestmark = mark.modes("helm")
-
-
-def node_process(k, node):
-    for pid in k.testbed.processes(node):
-        try:
-            if Path(f"/proc/{pid}/cmdline").read_bytes().startswith(b"selvage\0node\0"):
-                return pid
-        except OSError:
-            continue
-    return None
-
-
-def crash_gaps(k, count):
-    """Kills n3's node again and again. Returns the seconds until its pod has traffic again."""
-    (a, d), gaps = k.pods("ad"), []
-    expect("pods reach each other", probes([a], [d], 80, [d]))
-    for _ in range(count):
-        crashed, start = node_process(k, "n3"), time.monotonic()
-        os.kill(crashed, signal.SIGKILL)
-        until(lambda crashed=crashed: node_process(k, "n3") not in (None, crashed), "a new node process", 10)
-        with a.connect(d.addresses[4], 80, "UDP", seconds=0.1) as flow:
-            until(lambda flow=flow: ask(flow).server, "traffic", 30)
-        gaps.append(round(time.monotonic() - start, 1))
-        until(lambda: k.testbed.selvage.status("n3").get("leader"), "the node's return")
-    return gaps
 
 
 def test_crashes_restart_the_node_inside_its_pod(k):

@@ -3,10 +3,10 @@ import json
 import urllib.request
 
 from api import API, path
+from chart import helm, in_pod, node_events, settle
 from cluster import Refused
 from probes import BLOCKED, expect, probes
 from pytest import mark, raises
-from test_lifecycle import helm, in_pod, settle
 from testbed import run, until
 from workloads import at
 
@@ -18,10 +18,6 @@ def api_of_pod(k, node):
     pod = next(pod["metadata"]["name"] for pod in k.testbed.selvage_pods() if pod["spec"]["nodeName"] == node)
     request = {"spec": {"boundObjectRef": {"apiVersion": "v1", "kind": "Pod", "name": pod}}}
     return API(k.testbed.work / "crt", k.api.request("POST", path("serviceaccounts", "kube-system", "selvage/token"), request)["status"]["token"])
-
-
-def node_events(k, node):
-    return " ".join(event["message"] for event in k.api.list("events", fields=f"type=Warning,involvedObject.kind=Node,involvedObject.name={node}"))
 
 
 def test_a_worker_changes_only_its_own_node(k):

@@ -3,39 +3,11 @@ import json
 
 from checks import check, refused
 from cluster import wait_for
+from expectations import Application, expect_open, hold
 from probes import BLOCKED, expect, probes
 from pytest import mark
-from test_services import expect_open, hold
 from testbed import NODES, until
 from workloads import at, selecting, unique
-
-
-class Application:
-    """A Service of the pod b, which a policy opens to a but not to d."""
-
-    def __init__(self, k):
-        self.k, (self.a, self.b, self.d) = k, k.pods("abd")
-        self.service = k.service([self.b])
-        k.policy(selecting(name="b"), ingress=[{"from": [selecting(name="a")]}])
-        self.expect_working("a Service and a policy are in force")
-
-    def expect_working(self, what, **options):
-        expect(what, probes([self.a], [self.service], 8000, [self.b]) + probes([self.d], [self.b], 80, BLOCKED), **options)
-
-    def expect_progress(self, what):
-        expect(what, probes([self.a], [self.k.service([self.d])], 8000, [self.d]), seconds=120)
-
-    def revisions(self):
-        """The revision of each object that stands for the Service or for b."""
-        origins = f"service:default/{self.service.name}", "pod:default/b"
-        found = {(kind, name): item["revision"] for kind in ("vip-objects", "pools", "ports")
-                 for name, item in self.k.testbed.selvage.objects(kind).items() if item.get("origin") in origins}
-        assert {kind for kind, _ in found} == {"vip-objects", "pools", "ports"}, f"objects with the origins {origins} are missing: {found}"
-        return found
-
-    def expect_untouched(self, before):
-        assert (after := self.revisions()) == before, f"objects were rewritten: {sorted(before.items() ^ after.items())}"
-        check("unchanged objects weren't rewritten")
 
 
 def change_leader(k):

@@ -1,11 +1,11 @@
 """`helm upgrade` from the latest release."""
 import shutil
 
+from balancers import assigned, balancer
+from chart import helm, undisturbed
 from networks import BALANCER_RANGES, CHART
 from probes import ask, expect, probes
 from pytest import mark
-from test_balancers import assigned, balancer
-from test_lifecycle import helm, undisturbed
 from testbed import until
 from workloads import INTERNET, both_protocols
 

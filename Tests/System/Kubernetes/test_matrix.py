@@ -6,9 +6,9 @@ import json
 import os
 from pathlib import Path
 
+from balancers import balancer
 from cluster import SLOWNESS
 from probes import expect, family_of, probes, send_all
-from test_balancers import balancer
 from workloads import INTERNET, at, both_protocols
 
 TRANSIT = [ipaddress.ip_network(network) for network in ("198.19.0.0/16", "fdc0:5e1f:a9e0:1::/112")]

@@ -2,11 +2,10 @@
 import shutil
 
 from api import is_ready
+from chart import helm, node_events
 from networks import Helm
 from probes import expect, probes
 from pytest import mark
-from test_chart import node_events
-from test_lifecycle import helm
 from testbed import NODES, until
 from workloads import INTERNET, Workloads
 

@@ -1,13 +1,12 @@
 """Kubernetes' network model: pods, nodes, egress, host ports and DNS."""
 import random
-import socket
 import ssl
-import struct
 from concurrent.futures import ThreadPoolExecutor
 
 from checks import check
-from probes import BLOCKED, FAMILIES, PROTOCOLS, expect, probes
-from testbed import DNS, until
+from expectations import expect_dns
+from probes import BLOCKED, expect, probes
+from testbed import until
 from workloads import INTERNET, both_protocols
 
 BULK_PORT = 90
@@ -37,20 +36,6 @@ def test_host_port(k):
     expect("it serves nodes, pods and the pod itself", probes([n1, n2, a, b, pod], [n2], 8080, [pod]))
     k.api.delete("pods", pod.name)
     expect("it ends with the pod", probes([INTERNET], [n2], 8080, BLOCKED))
-
-
-def resolves(client, name, family, address, protocol):
-    labels = b"".join(bytes([len(label)]) + label.encode() for label in f"{name}.default.svc.cluster.local.".split("."))
-    query = struct.pack("!6H", 1, 0x100, 1, 0, 0, 0) + labels + struct.pack("!HH", {4: 1, 6: 28}[family], 1)
-    with client.connect(DNS, 53, protocol, seconds=3) as connection:
-        connection.send(struct.pack("!H", len(query)) + query if protocol == "TCP" else query)
-        return socket.inet_pton(FAMILIES[family], address) in connection.recv(4096)
-
-
-def expect_dns(client, name, target):
-    for query in [(family, address, protocol) for family, address in target.addresses.items() for protocol in PROTOCOLS]:
-        until(lambda query=query: resolves(client, name, *query), f"{client} resolving {name} to {query[1]} over {query[2]}", 60)
-    check(f"{client} resolves {name} by cluster DNS")
 
 
 def test_dns(k):

@@ -4,6 +4,7 @@ import select
 import socket
 
 from checks import check
+from expectations import expect_open, expect_spread, hold
 from probes import (
     BLOCKED,
     FAMILIES,
@@ -17,7 +18,6 @@ from probes import (
     send_all,
 )
 from pytest import mark
-from test_services import expect_open, expect_spread, hold
 from testbed import NODES, until
 from workloads import INTERNET, both_protocols, selecting, unique
 

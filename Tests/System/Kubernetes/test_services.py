@@ -5,39 +5,10 @@ import signal
 
 from api import is_ready
 from checks import check
+from expectations import expect_open, expect_spread, hold
 from probes import BLOCKED, REFUSED, ask, expect, probes, repeating, send_all
 from testbed import until
 from workloads import INTERNET, LAN, TEMPORARY, at, both_protocols, pod_spec, unique
-
-
-def expect_spread(what, batch):
-    """Each probe, when repeated, gets replies from all the servers that it accepts."""
-    missing = {(probe, place.name) for probe in batch for place in probe.wanted}
-
-    def is_complete():
-        # One after the other: two clients that alternate would each get one of two endpoints from a round robin.
-        rest = [probe for probe, _ in missing for _ in range(4)]
-        missing.difference_update((probe, reply.server) for probe, reply in zip(rest, send_all(rest, 2)))
-        return not missing
-    try:
-        until(is_complete, what, 60)
-    except AssertionError:
-        raise AssertionError("\n".join([what, *sorted(f"{probe}, never got {name}" for probe, name in missing)[:12]])) from None
-    check(what)
-
-
-def hold(k, client, target, port=8000, protocol="TCP"):
-    """An established connection in each family."""
-    connections = [k.enter_context(client.connect(address, port, protocol)) for address in target.addresses.values()]
-    for connection in connections:
-        assert (reply := ask(connection)).server, f"{connection}: {reply}"
-    return connections
-
-
-def expect_open(what, connections, server):
-    for connection in connections:
-        assert (reply := ask(connection)).server == server.name, f"{what}: {connection} wanted {server}, got: {reply}"
-    check(what)
 
 
 def test_cluster_ip(k):

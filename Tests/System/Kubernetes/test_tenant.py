@@ -1,9 +1,8 @@
 """Kubernetes as one tenant of an existing cluster, beside VMs."""
 from checks import check, refused
+from expectations import Application, expect_dns
 from probes import BLOCKED, expect, probes
 from pytest import mark
-from test_controller import Application
-from test_pods import expect_dns
 from testbed import until
 from workloads import INTERNET, at, both_protocols, selecting
 
