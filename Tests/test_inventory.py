@@ -13,16 +13,16 @@ SUPPORT = {
     ".": "conftest.py",
     "System/harness": "*.py",
     "System/parity": "*.py",
-    "System/Cluster": "build-release checks.py cluster.py formats.py hosts.py lan.py logs.py old_commands.py pings.py server_pool.py shop.py uplink_site.py "
-                      "gateway_site.py host_site.py proxmox.py servers.py timing.py",
+    "System/Cluster": "build-release checks.py cluster.py formats.py hosts.py logs.py old_commands.py pings.py "
+                      "host_site.py proxmox.py servers.py timing.py",
     "System/Console": "console.py forms.py run stage.py tiers.py",
     "System/Encryption": "rig.py scenes.py wire.py",
     "System/Guests": "adoption.sh balancing.sh bench.sh boot doctor.sh founding.sh image kubernetes.sh lib.sh mishaps.sh "
                      "neighbors.sh tracking.sh traffic.sh",
     "System/Integrations": "burst cloud.py guest keystone pod rack.py root token-proxy within",
     "System/Kernel": "complete-kernel lib.sh uml",
-    "System/Kubernetes": "api.py boot configure conftest.py generator.py images.py isolate networks.py oracle.py probes.py programs random_policies.py "
-                         "mock_*.py outside.py testbed.py workloads.py",
+    "System/Kubernetes": "api.py balancers.py boot chart.py configure conftest.py expectations.py generator.py images.py isolate networks.py "
+                         "oracle.py probes.py programs random_policies.py mock_*.py outside.py testbed.py workloads.py",
     "System/Lab": "boundary.py crossings.py echo.py eventually.sh forge.py frames.py hosts.py lib.sh pairs.sh "
                   "prying.py talkers.py together.py tracking.py verdicts.sh",
     "System/Mishaps": "eavesdropper.py kinds.py lab.py layout.py observers.py rules.py run.py schedule.py talker.py "

@@ -12,10 +12,11 @@ import harness
 from turns import TURNS, compare, compare_streams
 
 SYSTEM = Path(__file__).resolve().parents[1] / "System"
-# First, because this directory has modules with the same names.
-sys.path[:0] = [str(SYSTEM / "Kubernetes"), str(SYSTEM / "Cluster")]
+# First, because this directory has modules with the same names. From here on, importing `harness` gives the system tests' package.
+sys.path[:0] = [str(SYSTEM), str(SYSTEM / "Kubernetes"), str(SYSTEM / "Cluster")]
+del sys.modules["harness"]
 import hosts
-from lan import LAN, sh
+from harness.lan import LAN, sh
 from mock_cluster import MockCluster
 from probes import expect, probes
 

@@ -24,8 +24,9 @@ import harness
 import traffic
 
 SYSTEM = Path(__file__).resolve().parents[1] / "System"
-# First, because this directory has modules with the same names.
-sys.path[:0] = [str(SYSTEM / "Kubernetes"), str(SYSTEM / "Cluster")]
+# First, because this directory has modules with the same names. From here on, importing `harness` gives the system tests' package.
+sys.path[:0] = [str(SYSTEM), str(SYSTEM / "Kubernetes"), str(SYSTEM / "Cluster")]
+del sys.modules["harness"]
 from api import is_ready
 from chart import crash_gaps
 from networks import IMAGE, MODES

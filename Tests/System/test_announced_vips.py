@@ -8,12 +8,12 @@ from pathlib import Path
 
 import pytest
 from cluster import SLOWNESS
+from harness.lan import FAR, ROUTER, answers, host_address, sh, socket_at
 from harness.scripts import released_binary
+from harness.server_pool import PORT, ServerPool, exchange
+from harness.shop import TCP, UDP, address, both, upcalls
 from harness.waiting import wait_until
-from lan import FAR, ROUTER, answers, host_address, sh, socket_at
 from pytest import mark
-from server_pool import PORT, ServerPool, exchange
-from shop import TCP, UDP, address, both, upcalls
 
 pytestmark = mark.cluster
 ON_LAN = {4: "192.0.2.100", 6: "2001:db8:2::100"}

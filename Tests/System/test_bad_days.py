@@ -5,11 +5,11 @@ import struct
 import subprocess
 
 from cluster import SLOWNESS
-from gateway_site import GatewaySite
+from harness.gateway_site import GatewaySite
+from harness.lan import answers, connect, sh, socket_at
+from harness.shop import TCP, VM, address, subnets, tenant
 from harness.waiting import wait_until
-from lan import answers, connect, sh, socket_at
 from pytest import mark
-from shop import TCP, VM, address, subnets, tenant
 
 pytestmark = [mark.cluster, mark.long]
 

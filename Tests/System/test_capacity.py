@@ -10,10 +10,10 @@ from types import SimpleNamespace
 import hosts
 import pytest
 from cluster import SLOWNESS
+from harness.lan import answers, ask, connect, say, sh, socket_at
+from harness.shop import TCP, UDP, VM, both
 from harness.waiting import wait_until
-from lan import answers, ask, connect, say, sh, socket_at
 from pytest import mark, param
-from shop import TCP, UDP, VM, both
 
 pytestmark = [mark.cluster, mark.alone]
 NUMBERS = {"game": 1, "bank": 2}

@@ -11,10 +11,10 @@ from types import SimpleNamespace
 
 import pytest
 from cluster import SLOWNESS
+from harness.lan import answers, host_address, say, sh, socket_at
+from harness.shop import TCP, UDP, VIP, VM, both, tenant
 from harness.waiting import wait_until
-from lan import answers, host_address, say, sh, socket_at
 from pytest import mark
-from shop import TCP, UDP, VIP, VM, both, tenant
 
 pytestmark = [mark.cluster, mark.long, mark.alone]
 SECOND_VIP = "10.9.0.2"

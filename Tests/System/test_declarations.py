@@ -5,9 +5,9 @@ import json
 import hosts
 import pytest
 from cluster import Refused
+from harness.lan import answers, ask, serve
 from harness.scripts import case, scripts
 from harness.waiting import wait_until
-from lan import answers, ask, serve
 from pytest import mark
 
 pytestmark = mark.cluster

@@ -12,11 +12,21 @@ from pathlib import Path
 import psutil
 import pytest
 from cluster import SLOWNESS, Refused
-from gateway_site import PORT, GatewaySite
+from harness.gateway_site import PORT, GatewaySite
+from harness.lan import (
+    FAR,
+    ROUTER,
+    answers,
+    ask,
+    host_address,
+    say,
+    serve,
+    sh,
+    socket_at,
+)
+from harness.shop import VM, both, subnets
 from harness.waiting import wait_until
-from lan import FAR, ROUTER, answers, ask, host_address, say, serve, sh, socket_at
 from pytest import mark
-from shop import VM, both, subnets
 from timing import bound
 
 pytestmark = mark.cluster

@@ -6,11 +6,11 @@ import socket
 import hosts
 import pytest
 from cluster import SLOWNESS
+from harness.lan import answers, sh, socket_at
+from harness.server_pool import FAMILIES, PORT, ServerPool, exchange
+from harness.shop import TCP, UDP, VIP, address, both, subnets, upcalls
 from harness.waiting import wait_until
-from lan import answers, sh, socket_at
 from pytest import mark
-from server_pool import FAMILIES, PORT, ServerPool, exchange
-from shop import TCP, UDP, VIP, address, both, subnets, upcalls
 
 pytestmark = mark.cluster
 SECOND_VIP = {4: "10.9.0.2", 6: "fd00:9::2"}

@@ -1,10 +1,10 @@
 """`status` shows each kind of frontend that conflicts with another or has no server, and pools avoid ports that are down."""
 
 from cluster import SLOWNESS
+from harness.lan import answers, ask, sh
+from harness.shop import VIP, VM, tenant
 from harness.waiting import wait_until
-from lan import answers, ask, sh
 from pytest import mark
-from shop import VIP, VM, tenant
 
 pytestmark = mark.cluster
 

@@ -4,11 +4,11 @@ import time
 
 import pytest
 from cluster import SLOWNESS
-from gateway_site import GatewaySite
+from harness.gateway_site import GatewaySite
+from harness.lan import connect
+from harness.shop import UDP
 from harness.waiting import wait_until
-from lan import connect
 from pytest import mark, param
-from shop import UDP
 
 pytestmark = [mark.cluster, mark.long, mark.needs("bird")]
 

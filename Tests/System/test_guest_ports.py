@@ -6,8 +6,8 @@ import shutil
 import hosts
 import pytest
 from cluster import SLOWNESS, Refused
+from harness.lan import sh
 from harness.waiting import wait_until
-from lan import sh
 from pytest import fixture, mark
 
 pytestmark = [mark.cluster, mark.long, mark.needs("nft")]

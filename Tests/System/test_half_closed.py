@@ -3,12 +3,12 @@
 import socket
 import time
 
+from harness.lan import answers
+from harness.server_pool import PORT, ServerPool
+from harness.shop import TCP, VIP, VM, both, tenant
 from harness.waiting import wait_until
-from lan import answers
 from parity import sockets
 from pytest import fixture, mark
-from server_pool import PORT, ServerPool
-from shop import TCP, VIP, VM, both, tenant
 
 pytestmark = [mark.cluster, mark.long]
 FIN_WAIT2 = 5

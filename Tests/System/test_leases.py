@@ -6,10 +6,10 @@ import subprocess
 from pathlib import Path
 
 from cluster import SLOWNESS
+from harness.lan import answers, host_address, sh
+from harness.shop import VM, address, tenant
 from harness.waiting import wait_until
-from lan import answers, host_address, sh
 from pytest import mark
-from shop import VM, address, tenant
 
 pytestmark = [mark.cluster, mark.long]
 

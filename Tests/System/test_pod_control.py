@@ -4,8 +4,8 @@ import copy
 
 import pytest
 from cluster import Refused
+from harness.lan import ROUTER, sh
 from harness.waiting import wait_until
-from lan import ROUTER, sh
 from mock_api import PORT
 from mock_cluster import MockCluster
 from probes import BLOCKED, ask, expect, probes

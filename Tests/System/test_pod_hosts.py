@@ -3,7 +3,7 @@
 import re
 
 import pytest
-from lan import METADATA, ROUTER, sh
+from harness.lan import METADATA, ROUTER, sh
 from mock_cluster import MockCluster, netns
 from probes import BLOCKED, Place, ask, by_family, expect, probes
 from pytest import mark

@@ -7,10 +7,10 @@ import time
 import hosts
 import pytest
 from cluster import SLOWNESS, Refused
+from harness.lan import answers, ask, connect, say, serve, sh
+from harness.shop import VM, address, tenant
 from harness.waiting import wait_until
-from lan import answers, ask, connect, say, serve, sh
 from pytest import mark
-from shop import VM, address, tenant
 
 pytestmark = mark.cluster
 BRIDGE = "shop/b1"

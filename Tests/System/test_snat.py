@@ -3,11 +3,11 @@
 import socket
 
 from cluster import SLOWNESS
-from lan import sh, socket_at
+from harness.lan import sh, socket_at
+from harness.server_pool import PORT, exchange
+from harness.shop import TCP, restart
+from harness.uplink_site import CLIENT, SNAT, UPLINKS, UplinkSite
 from pytest import fixture, mark, raises
-from server_pool import PORT, exchange
-from shop import TCP, restart
-from uplink_site import CLIENT, SNAT, UPLINKS, UplinkSite
 
 pytestmark = mark.cluster
 

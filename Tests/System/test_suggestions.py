@@ -6,9 +6,9 @@ import socket
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
-from lan import FAR, answers, ask, connect, say, serve
+from harness.lan import FAR, answers, ask, connect, say, serve
+from harness.shop import TCP, UDP, VM, subnets
 from pytest import mark
-from shop import TCP, UDP, VM, subnets
 
 pytestmark = [mark.cluster, mark.long]
 PORTS = 22, 53, 80, 5432, 8080

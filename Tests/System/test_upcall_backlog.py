@@ -5,10 +5,10 @@ from collections import Counter
 
 import psutil
 from cluster import DATAPATH, SLOWNESS
+from harness.lan import answers, sh, socket_at
+from harness.shop import UDP, VM, tenant
 from harness.waiting import wait_until
-from lan import answers, sh, socket_at
 from pytest import mark
-from shop import UDP, VM, tenant
 
 pytestmark = [mark.cluster, mark.long]
 # A stopped node is also a stopped userspace datapath.

@@ -4,12 +4,12 @@ from collections import defaultdict
 from itertools import product
 
 from cluster import SLOWNESS
+from harness.lan import answers, host_address, sh
 from harness.scripts import released_binary
+from harness.server_pool import FAMILIES, PORT, ServerPool, exchange
+from harness.shop import PROTOCOLS, VIP, VM, both, subnets
 from harness.waiting import wait_until
-from lan import answers, host_address, sh
 from pytest import mark
-from server_pool import FAMILIES, PORT, ServerPool, exchange
-from shop import PROTOCOLS, VIP, VM, both, subnets
 
 pytestmark = [mark.upgrade, mark.long, mark.alone]
 PLAIN = {4: "10.96.0.10", 6: "fd00:96::10"}

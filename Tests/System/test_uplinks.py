@@ -8,12 +8,12 @@ from itertools import product
 
 import pytest
 from cluster import SLOWNESS
+from harness.lan import socket_at
+from harness.server_pool import FAMILIES, PORT, exchange
+from harness.shop import TCP, UDP
+from harness.uplink_site import FLOATING, UPLINKS, VIP, UplinkSite
 from harness.waiting import wait_until
-from lan import socket_at
 from pytest import mark
-from server_pool import FAMILIES, PORT, exchange
-from shop import TCP, UDP
-from uplink_site import FLOATING, UPLINKS, VIP, UplinkSite
 
 pytestmark = mark.cluster
 KINDS = [(family, protocol) for family in FAMILIES for protocol in (TCP, UDP) for _ in range(3)]

@@ -7,11 +7,24 @@ import random
 import signal
 import socket
 import struct
+import sys
 import time
+from pathlib import Path
 
+sys.path.insert(1, str(Path(__file__).resolve().parents[1]))
 from checks import check, refused
 from cluster import wait_for
-from lan import FAR, answers, ask, connect, host_address, main, say, sh, socket_at
+from harness.lan import (
+    FAR,
+    answers,
+    ask,
+    connect,
+    host_address,
+    main,
+    say,
+    sh,
+    socket_at,
+)
 from proxmox import Guest, create_cluster, mount_configuration
 
 NETWORK = """

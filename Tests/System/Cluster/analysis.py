@@ -8,12 +8,15 @@ import ipaddress
 import itertools
 import os
 import random
+import sys
 import urllib.parse
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
+sys.path.insert(1, str(Path(__file__).resolve().parents[1]))
 from checks import check
-from lan import FAR, ROUTER, ask, host_address, main
-from shop import PROTOCOLS, VIP, VM, address, both, subnets, tenant
+from harness.lan import FAR, ROUTER, ask, host_address, main
+from harness.shop import PROTOCOLS, VIP, VM, address, both, subnets, tenant
 
 Probe = collections.namedtuple("Probe", "client source destination port kind")
 HOSTS = {host_address(number, family): f"n{number}" for number in (1, 2, 3) for family in (4, 6)}

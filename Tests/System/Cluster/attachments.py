@@ -1,10 +1,13 @@
 #!/usr/bin/python3
 """Routes through a host's attachment.   attachments.py BINARY"""
 import socket
+import sys
+from pathlib import Path
 
+sys.path.insert(1, str(Path(__file__).resolve().parents[1]))
 from checks import check, refused
 from cluster import wait_for
-from lan import FAR, answers, ask, connect, main, sh, socket_at
+from harness.lan import FAR, answers, ask, connect, main, sh, socket_at
 
 NETWORK = """
 hosts: { remote: { address: 172.20.0.9 } }

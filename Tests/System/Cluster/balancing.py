@@ -12,13 +12,37 @@ import random
 import resource
 import socket
 import subprocess
+import sys
 import time
 from concurrent.futures import ThreadPoolExecutor, wait
+from pathlib import Path
 
+sys.path.insert(1, str(Path(__file__).resolve().parents[1]))
 from checks import check, refused
 from cluster import wait_for
-from lan import FAR, answers, ask, connect, host_address, main, say, sh, socket_at
-from shop import PROTOCOLS, TCP, UDP, VIP, VM, both, report, restart, tenant, upcalls
+from harness.lan import (
+    FAR,
+    answers,
+    ask,
+    connect,
+    host_address,
+    main,
+    say,
+    sh,
+    socket_at,
+)
+from harness.shop import (
+    PROTOCOLS,
+    TCP,
+    UDP,
+    VIP,
+    VM,
+    both,
+    report,
+    restart,
+    tenant,
+    upcalls,
+)
 
 TRANSIT = ["198.19.0.0/16", "fdc0:5e1f:a9e0:1::/112"]
 IP_FREEBIND = 15

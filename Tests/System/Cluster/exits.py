@@ -11,9 +11,12 @@ import os
 import random
 import socket
 import struct
+import sys
+from pathlib import Path
 
+sys.path.insert(1, str(Path(__file__).resolve().parents[1]))
 from checks import check
-from lan import (
+from harness.lan import (
     FAR,
     METADATA,
     ROUTER,

@@ -15,8 +15,11 @@ import subprocess
 import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
+sys.path.insert(1, str(Path(__file__).resolve().parents[1]))
 import servers
+from harness.lan import FAR, ROUTER, ask
 from host_site import (
     BEHIND_VPN,
     CONTAINER,
@@ -28,7 +31,6 @@ from host_site import (
     UPLINK,
     Site,
 )
-from lan import FAR, ROUTER, ask
 
 TCP, UDP = socket.SOCK_STREAM, socket.SOCK_DGRAM
 PORTS = 81, 82

@@ -4,8 +4,8 @@ import socket
 import subprocess
 
 from cluster import Refused, wait_for
+from harness.lan import FAR, ROUTER, host_address, serve, sh
 from hosts import Place
-from lan import FAR, ROUTER, host_address, serve, sh
 from servers import Server
 
 HOST = {family: host_address(1, family) for family in (4, 6)}

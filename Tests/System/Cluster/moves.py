@@ -1,11 +1,14 @@
 #!/usr/bin/python3
 """One of three hosts gets another address, and nobody types a command.   moves.py BINARY [SCENE...]"""
 import shutil
+import sys
 import time
+from pathlib import Path
 
+sys.path.insert(1, str(Path(__file__).resolve().parents[1]))
 from checks import check
 from cluster import wait_for
-from lan import answers, ask, host_address, main, sh
+from harness.lan import answers, ask, host_address, main, sh
 
 NEW = "192.0.2.22"
 PUBLIC = "203.0.113.2", "203.0.113.22"

@@ -4,12 +4,14 @@ import contextlib
 import os
 import socket
 import subprocess
+import sys
 import time
 from pathlib import Path
 
+sys.path.insert(1, str(Path(__file__).resolve().parents[1]))
 from checks import check, refused
 from cluster import wait_for
-from lan import (
+from harness.lan import (
     FAR,
     ROUTER,
     answers,

@@ -4,10 +4,13 @@ import itertools
 import json
 import socket
 import subprocess
+import sys
+from pathlib import Path
 
+sys.path.insert(1, str(Path(__file__).resolve().parents[1]))
 from checks import check, refused
 from cluster import wait_for
-from lan import (
+from harness.lan import (
     FAR,
     METADATA,
     ROUTER,

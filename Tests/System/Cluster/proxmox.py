@@ -7,7 +7,7 @@ import subprocess
 from pathlib import Path
 
 import hosts
-from lan import serve, sh
+from harness.lan import serve, sh
 
 
 def mount_configuration(lan, is_clustered):

@@ -1,10 +1,13 @@
 #!/usr/bin/python3
 """Ports, names and routes of containers, by the calls that runtimes make.   published.py BINARY [SCENE...]"""
 import socket
+import sys
+from pathlib import Path
 
+sys.path.insert(1, str(Path(__file__).resolve().parents[1]))
 from checks import check, refused
 from cluster import wait_for
-from lan import FAR, answers, ask, host_address, main, serve, sh
+from harness.lan import FAR, answers, ask, host_address, main, serve, sh
 
 UDP = socket.SOCK_DGRAM
 NETWORK = """

@@ -1,9 +1,13 @@
 #!/usr/bin/python3
 """Workloads keep running while commands rename their ports and networks.   renames.py BINARY"""
+import sys
+from pathlib import Path
+
+sys.path.insert(1, str(Path(__file__).resolve().parents[1]))
 from checks import check
 from cluster import wait_for
-from lan import FAR, answers, connect, host_address, main, say, sh
-from shop import VM, report, tenant
+from harness.lan import FAR, answers, connect, host_address, main, say, sh
+from harness.shop import VM, report, tenant
 
 
 def renames(lan):

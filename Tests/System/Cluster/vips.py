@@ -9,12 +9,15 @@ import socket
 import ssl
 import statistics
 import subprocess
+import sys
 import time
+from pathlib import Path
 
+sys.path.insert(1, str(Path(__file__).resolve().parents[1]))
 import timing
 from checks import check, refused
 from cluster import wait_for
-from lan import (
+from harness.lan import (
     FAR,
     ROUTER,
     answers,

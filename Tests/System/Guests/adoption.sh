@@ -13,6 +13,6 @@ for scene; do
     [ "$scene" != renames ] || script=renames
     [ "$scene" != routes ] || script=attachments
     ssh -F "$GUESTS/ssh_config" -n h1 DATAPATH=kernel SLOWNESS=5 SELVAGE_ISOLATED=1 \
-        unshare --net --mount --pid --kill-child --mount-proc python3 -Bu "/opt/cluster/$script.py" /usr/local/bin/selvage "$scene" || status=1
+        unshare --net --mount --pid --kill-child --mount-proc python3 -Bu "/opt/System/Cluster/$script.py" /usr/local/bin/selvage "$scene" || status=1
 done
 exit $status

@@ -10,6 +10,6 @@ at h1 sysctl -qw net.netfilter.nf_conntrack_max=262144 || exit
 status=0
 for scene; do
     ssh -F "$GUESTS/ssh_config" -n h1 DATAPATH=kernel SLOWNESS=5 COUNT=1000 SELVAGE_ISOLATED=1 \
-        unshare --net --mount --pid --kill-child --mount-proc python3 -Bu /opt/cluster/balancing.py /usr/local/bin/selvage "$scene" || status=1
+        unshare --net --mount --pid --kill-child --mount-proc python3 -Bu /opt/System/Cluster/balancing.py /usr/local/bin/selvage "$scene" || status=1
 done
 exit $status

@@ -17,12 +17,9 @@ trap 'code=$?; rm -rf "$work"; exit $code' EXIT
 trap 'exit 130' INT TERM HUP
 image=$(./image ../../../.build/guests) || exit
 make -C ../../.. BIN="$binary" BUILT=1 DESTDIR="$work/root" install >"$work/install" 2>&1 || { cat "$work/install"; exit 1; }
-install -D -t "$work/root/opt/mishaps" ../Mishaps/*.py
 install -D -t "$work/root/opt/lab" ../Lab/{lib,eventually,verdicts,tracking}.sh ../Lab/tracking.py
-install -D -t "$work/root/opt/cluster" ../Cluster/*.py
-install -D -t "$work/root/opt/tests/kubernetes" ../Kubernetes/*.py
+for directory in Cluster Kubernetes Mishaps harness; do install -D -t "$work/root/opt/System/$directory" "../$directory"/*.py; done
 install -D -t "$work/root/opt/bench" ../../Bench/*.py
-install -d "$work/root/opt/System" && ln -s ../cluster "$work/root/opt/System/Cluster" && ln -s ../tests/kubernetes "$work/root/opt/System/Kubernetes"
 tar -cf "$work/cargo" -C "$work/root" . || exit
 if [ "$parts" = encryption ]; then
     REBOOT=reset ./boot "$image" "$work/cargo" 2 /usr/bin/python3 -B ../Encryption/encryption.py "$binary" "${@:3}"

@@ -1,4 +1,4 @@
-"""Real nodes in tenant mode on the LAN of lan.py. It plays kubelet and Kubernetes' controllers, with the methods of `Workloads`."""
+"""Real nodes in tenant mode on the LAN of harness/lan.py. It plays kubelet and Kubernetes' controllers, with the methods of `Workloads`."""
 import contextlib
 import itertools
 import json
@@ -6,7 +6,7 @@ import resource
 
 import hosts
 from cluster import wait_for
-from lan import FAR, ROUTER, host_address
+from harness.lan import FAR, ROUTER, host_address
 from mock_api import MockAPI
 from probes import FAMILIES, Place, Servers, by_family
 from testbed import POD_NETWORKS, SERVICE_NETWORKS, run

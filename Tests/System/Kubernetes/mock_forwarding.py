@@ -10,7 +10,8 @@ import traceback
 
 from checks import check
 from cluster import SLOWNESS, wait_for
-from lan import sh, socket_at
+from harness.lan import sh, socket_at
+from harness.shop import upcalls
 from mock_cluster import MockCluster
 from probes import (
     BLOCKED,
@@ -23,7 +24,6 @@ from probes import (
     probes,
 )
 from random_policies import random_policies
-from shop import upcalls
 from workloads import INTERNET, SHARED_PODS, at, both_protocols
 
 HAS_DEDICATED_HOSTS = bool(os.environ.get("DEDICATED_HOSTS"))

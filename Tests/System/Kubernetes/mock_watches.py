@@ -3,11 +3,11 @@ from concurrent.futures import ThreadPoolExecutor
 
 from checks import check
 from cluster import wait_for
-from lan import sh
+from harness.lan import sh
+from harness.shop import restart
 from mock_api import CUT_PAGE, DOWN, EXPIRED_PAGE, FAILED_PAGE
 from mock_cluster import MockCluster
 from probes import BLOCKED, expect, probes
-from shop import restart
 from workloads import INTERNET, selecting
 
 KINDS = "ports", "vip-objects", "pools", "chains", "port-groups", "security-groups"

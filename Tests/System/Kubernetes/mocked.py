@@ -6,8 +6,8 @@ In the environment: DATAPATH; DEDICATED_HOSTS=1, as with the chart; STEPS, the f
 import sys
 from pathlib import Path
 
-sys.path.insert(1, str(Path(__file__).resolve().parents[1] / "Cluster"))
-from lan import main
+sys.path[1:1] = [str(Path(__file__).resolve().parents[1] / directory) for directory in (".", "Cluster")]
+from harness.lan import main
 from mock_forwarding import forwarding
 from mock_watches import watches
 

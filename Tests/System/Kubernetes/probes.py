@@ -13,7 +13,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 from checks import check
 from cluster import SLOWNESS
-from lan import LIBC
+from harness.lan import LIBC
 
 FAMILIES = {4: socket.AF_INET, 6: socket.AF_INET6}
 PROTOCOLS = {"TCP": socket.SOCK_STREAM, "UDP": socket.SOCK_DGRAM}

@@ -21,7 +21,7 @@ import sys
 import traceback
 from pathlib import Path
 
-sys.path.insert(1, str(Path(__file__).resolve().parents[1] / "Cluster"))
+sys.path[1:1] = [str(Path(__file__).resolve().parents[1] / directory) for directory in (".", "Cluster")]
 from networks import IMAGE, MODES, running_testbed
 from testbed import HERE, NODES, isolate
 

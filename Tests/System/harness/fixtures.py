@@ -4,9 +4,9 @@ import tempfile
 from pathlib import Path
 
 import pytest
-from lan import LAN
 
 from harness.lab import Lab
+from harness.lan import LAN
 from harness.nodes import IsolatedCluster, private_switch
 from harness.settings import BINARY
 from harness.skips import require

@@ -6,8 +6,8 @@ import subprocess
 from pathlib import Path
 
 from cluster import Cluster
-from lan import LIBC
 
+from harness.lan import LIBC
 from harness.settings import BINARY
 from harness.skips import USER_NAMESPACE
 from harness.waiting import wait_until

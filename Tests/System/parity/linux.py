@@ -3,7 +3,7 @@
 import subprocess
 from pathlib import Path
 
-from lan import ROUTER, host_address, sh
+from harness.lan import ROUTER, host_address, sh
 
 from parity.cases import ENTRY_HOST, WORKLOAD_MTU
 from parity.plan import FILTERED, port_range

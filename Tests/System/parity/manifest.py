@@ -1,7 +1,7 @@
 """The Selvage manifest of a case."""
 
 import yaml
-from lan import ROUTER
+from harness.lan import ROUTER
 
 from parity.cases import ENTRY_HOST, SPARE_HOST, THROUGH_HOST
 from parity.plan import FILTERED, SERVICES, port_range

@@ -4,8 +4,8 @@ import re
 import subprocess
 from pathlib import Path
 
+from harness.lan import host_address, sh
 from harness.waiting import wait_until
-from lan import host_address, sh
 
 from parity import manifest
 from parity.cases import ENTRY_HOST, SPARE_HOST

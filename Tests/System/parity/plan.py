@@ -3,7 +3,7 @@
 import dataclasses
 import ipaddress
 
-from lan import ROUTER, host_address
+from harness.lan import ROUTER, host_address
 
 from parity.cases import SPARE_HOST
 

@@ -3,8 +3,8 @@
 import dataclasses
 import subprocess
 
+from harness.lan import sh
 from hosts import Place
-from lan import sh
 
 from parity.cases import WORKLOAD_MTU
 

@@ -9,7 +9,7 @@ import struct
 import sys
 
 from cluster import SLOWNESS
-from lan import socket_at
+from harness.lan import socket_at
 
 from parity.plan import SERVICES
 

@@ -6,9 +6,10 @@ from dataclasses import dataclass
 from itertools import count, product
 
 from cluster import SLOWNESS
+
+from harness.lan import socket_at
+from harness.shop import TCP, UDP, VM, both, tenant
 from harness.waiting import wait_until
-from lan import socket_at
-from shop import TCP, UDP, VM, both, tenant
 
 PORT = 9000
 FAMILIES = {4: socket.AF_INET, 6: socket.AF_INET6}

@@ -8,9 +8,10 @@ from pathlib import Path
 import hosts
 import psutil
 from cluster import SLOWNESS
+
+from harness.lan import FAR, ROUTER, ask, host_address, sh
+from harness.shop import VM, both, subnets
 from harness.waiting import wait_until
-from lan import FAR, ROUTER, ask, host_address, sh
-from shop import VM, both, subnets
 
 FRONTENDS = {"uplink": "203.0.113.10", "shared NIC": "192.0.2.80"}
 PORT = 8080

@@ -2,9 +2,10 @@
 
 import hosts
 from cluster import SLOWNESS
-from lan import answers, sh, socket_at
-from server_pool import FAMILIES, PORT, Connection, ServerPool
-from shop import TCP, UDP, address, both, subnets, upcalls
+
+from harness.lan import answers, sh, socket_at
+from harness.server_pool import FAMILIES, PORT, Connection, ServerPool
+from harness.shop import TCP, UDP, address, both, subnets, upcalls
 
 UPLINKS = {1: "n1", 2: "n1", 3: "n2"}
 VIP, FLOATING, SNAT = ({family: address(8, number, family) for family in FAMILIES} for number in (80, 20, 5))

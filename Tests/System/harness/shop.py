@@ -4,7 +4,8 @@ import re
 import socket
 
 import hosts
-from lan import serve, sh
+
+from harness.lan import serve, sh
 
 TCP, UDP = socket.SOCK_STREAM, socket.SOCK_DGRAM
 PROTOCOLS = {TCP: "tcp", UDP: "udp"}
