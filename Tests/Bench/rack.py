@@ -17,6 +17,11 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+SYSTEM = Path(__file__).resolve().parents[1] / "System"
+# First, because this directory has modules with the same names.
+sys.path[:0] = [str(SYSTEM), str(SYSTEM / "Cluster")]
+from harness.waiting import wait_until
+
 # The address of the namespace "far", which stands for the Internet.
 FAR = "198.51.100.10"
 ISOLATED = ["unshare", "--mount", "--net", "--pid", "--fork", "--kill-child", "--mount-proc", sys.executable, "-B"]
@@ -61,16 +66,6 @@ def configure(namespace, address, gateway, mtu):
     ip([*links, f"address add {address} dev eth0", f"route add default via {gateway}"], namespace)
 
 
-def wait_until(condition, seconds=120, pause=0.05):
-    end = time.monotonic() + seconds
-    while time.monotonic() < end:
-        with contextlib.suppress(OSError, http.client.HTTPException):
-            if condition():
-                return
-        time.sleep(pause)
-    raise TimeoutError(f"waited for {seconds} s")
-
-
 def in_parallel(job, items):
     with ThreadPoolExecutor(128) as pool:
         return list(pool.map(job, items))
@@ -98,7 +93,7 @@ class Host:
             subprocess.Popen(["sh", "-c", f"while sleep 30; do sync -f {name}; done"])
         sh(f"{binary} cluster {command} --name {name} --address {self.address} --data {self.data}", name)
         self.start()
-        wait_until(self.is_ready)
+        wait_until(self.is_ready, "the node's start", 120, pause=0.05)
         if not Path("/proc/self/autogroup").exists():
             for thread in os.listdir(f"/proc/{self.process.pid}/task"):
                 with contextlib.suppress(OSError):

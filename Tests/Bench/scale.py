@@ -38,7 +38,7 @@ def flows(binary, count=100_000):
     rack.serve("b", udp=services)
     acme = {"securityGroups": GROUP, "lifetimes": {"udp": 40}, "bridges": {"n": {"subnet": "10.1.0.0/24", "ports": ports}}}
     h1.apply({"acme": acme, "other": {"bridges": {"n": {"ports": others}}}})
-    rack.wait_until(lambda: rack.fetch("a0", "10.1.0.12"))
+    rack.wait_until(lambda: rack.fetch("a0", "10.1.0.12"), "the first reply", 120)
     clients = [rack.open_socket(f"a{n % 4}", socket.SOCK_DGRAM, 0.2) for n in range(count // len(services))]
     rules = [{"id": "r", "match": {"protocol": "udp", "group": "g"}}]
     steps = {
@@ -93,7 +93,7 @@ def ports(binary, count=1000, starts=100, egress=1):
     def restart(how):
         dense.stop(how)
         dense.start()
-        rack.wait_until(lambda: dense.is_ready() and rack.fetch("a", "10.100.0.12"))
+        rack.wait_until(lambda: dense.is_ready() and rack.fetch("a", "10.100.0.12"), "the node's return", 120, pause=0.05)
 
     singles = [[name] for name in containers[:7]]
     report("a container start", cpu_ms=1000 * dense.cost(lambda: cni("ADD", singles, 0.3))["cpu"] / len(singles))
@@ -131,7 +131,7 @@ def connections(binary, rate=200, lasting=18_000):
         "securityGroups": {"g": {"in": [{"protocol": "tcp", "port": 80}]}}, "bridges": bridges,
         "pools": {vip["pool"]: {"members": [{"address": "10.2.0.12", "port": 80}], "monitor": "http"} for vip in vips},
         "routers": {"gw": {"links": [{"bridge": name} for name in bridges], "vips": vips}}}})
-    rack.wait_until(lambda: rack.fetch("a", "10.3.0.1"))
+    rack.wait_until(lambda: rack.fetch("a", "10.3.0.1"), "a reply of the VIP", 120)
     silent = [rack.open_socket("a", timeout=10) for _ in range(lasting)]
     for connection in silent:
         connection.connect(("10.3.0.2", 80))
@@ -174,10 +174,10 @@ def power_cut(binary, count=32, encrypt=0):
     rack.in_parallel(rack.Host.stop, hosts)
     start = time.monotonic()
     rack.in_parallel(rack.Host.start, hosts)
-    rack.wait_until(lambda: all(host.is_ready() for host in hosts), pause=0.3)
+    rack.wait_until(lambda: all(host.is_ready() for host in hosts), "the start of all nodes", 120, pause=0.3)
     ready = time.monotonic() - start
     for host in hosts:
-        rack.wait_until(lambda host=host: host.metrics()["tunnel_up"] == count - 1, pause=0.3)
+        rack.wait_until(lambda host=host: host.metrics()["tunnel_up"] == count - 1, "all tunnels", 120, pause=0.3)
     report(f"{count} nodes", ready_s=ready, tunnels_s=time.monotonic() - start)
 
 

@@ -166,7 +166,7 @@ def soak(binary, minutes, results):
     for load, jobs, interval in (busy, requests("busy", hosts, 8001), 0.1), (bystander, requests("quiet", hosts, 8002), 0.5):
         for name, job in jobs.items():
             print(f"waiting for: {name}", flush=True)
-            rack.wait_until(lambda job=job: all(job(n) for n in range(len(hosts))), 30)
+            rack.wait_until(lambda job=job: all(job(n) for n in range(len(hosts))), name, 30)
             load.start(name, job, interval)
     for name, (job, interval) in churn(hosts).items():
         busy.start(name, job, interval)

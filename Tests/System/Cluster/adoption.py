@@ -13,7 +13,6 @@ from pathlib import Path
 
 sys.path.insert(1, str(Path(__file__).resolve().parents[1]))
 from checks import check, refused
-from cluster import wait_for
 from harness.lan import (
     FAR,
     answers,
@@ -25,6 +24,7 @@ from harness.lan import (
     sh,
     socket_at,
 )
+from harness.waiting import wait_until
 from proxmox import Guest, create_cluster, mount_configuration
 
 NETWORK = """
@@ -41,7 +41,7 @@ def build(lan, count, network=NETWORK, bridges=("vmbr10",)):
     mount_configuration(lan, is_clustered=count > 1)
     lan.build(count)
     lan.apply(network)
-    wait_for(lambda: all("alias selvage" in sh(host, f"ip link show {name}") for host in lan.hosts for name in bridges), 20, "the bridges")
+    wait_until(lambda: all("alias selvage" in sh(host, f"ip link show {name}") for host in lan.hosts for name in bridges), "the bridges", 20)
 
 
 def ports(lan):
@@ -49,7 +49,7 @@ def ports(lan):
 
 
 def until(condition, what):
-    check(what, wait_for(condition, 40, what))
+    check(what, wait_until(condition, what, 40))
 
 
 def life(lan):
@@ -210,10 +210,10 @@ def search(lan):
         while missing := missing - exchange():
             assert time.monotonic() < deadline, f"no frames between {[(a.name, b.name) for a, b in missing]}"
             ports(lan)
-        wait_for(lambda: all(ports(lan)[g.name].get("host") == g.host for g in guests if g.running), 30, "all ports")
+        wait_until(lambda: all(ports(lan)[g.name].get("host") == g.host for g in guests if g.running), "all ports", 30)
         exchange(is_settled=True)
 
-    wait_for(lambda: len(ports(lan)) == len(guests), 30, "all ports")
+    wait_until(lambda: len(ports(lan)) == len(guests), "all ports", 30)
     # A node floods frames for a port that it doesn't know yet.
     lan.ask("n1", "set", "bridge", "vmbr10/lan", "description=all nodes know all ports", "--wait")
     for step in range(1, int(os.environ.get("ROUNDS", "12")) + 1):
@@ -235,7 +235,7 @@ def search(lan):
             sh(lan.places[guest.host], "nft flush ruleset")
             exchange(is_settled=True)
             lan.processes[guest.host].send_signal(signal.SIGCONT)
-            wait_for(lambda guest=guest: sh(lan.places[guest.host], "nft list chain bridge selvage_guests link_local"), 20, "the repair")
+            wait_until(lambda guest=guest: sh(lan.places[guest.host], "nft list chain bridge selvage_guests link_local"), "the repair", 20)
         else:
             lan.kill(guest.host)
             restarted = [other for other in guests if other.running and other.host == guest.host and dice.random() < 0.7]
@@ -260,11 +260,11 @@ def many(lan):
     began = time.monotonic()
     sh(lan.hosts[0], f"""seq 100 {99 + count} | sed 's/.*/link add tap&i0 up group 7 master vmbr10 type veth peer name e& netns {guest.place.process.pid}/' |
         ip -batch -""")
-    wait_for(lambda: sh(lan.hosts[0], "ip -brief link show up | grep -c ^sel-g") == str(count), 300, "all guests")
+    wait_until(lambda: sh(lan.hosts[0], "ip -brief link show up | grep -c ^sel-g") == str(count), "all guests", 300)
     check(f"{count} guests have ports after {time.monotonic() - began:.0f} s", len({port["addresses"][0] for port in ports(lan).values()}) == count)
     began = time.monotonic()
     sh(lan.hosts[0], "ip link delete group 7")
-    wait_for(lambda: not any("host" in port for port in ports(lan).values()), 300, "the release")
+    wait_until(lambda: not any("host" in port for port in ports(lan).values()), "the release", 300)
     check(f"and release them after {time.monotonic() - began:.0f} s", "sel-r" not in sh(lan.hosts[0], "ip -brief link"))
 
 
@@ -313,7 +313,7 @@ def declared(lan):
     lan.ask("n1", "set", "bridge", "lan", "hostBridge=vmbr11")
     until(lambda: "tap102i0" not in ports(lan), "another hostBridge disconnects it")
     lan.ask("n1", "undo")
-    wait_for(lambda: all("alias selvage" in sh(host, "ip link show vmbr10") for host in lan.hosts), 20, "the bridges")
+    wait_until(lambda: all("alias selvage" in sh(host, "ip link show vmbr10") for host in lan.hosts), "the bridges", 20)
     sh(lan.places["n1"], "ip link set tap102i0 master vmbr10")
     until(lambda: ports(lan).get("tap102i0", {}).get("security") == ["ssh"], "it returns with its groups")
 

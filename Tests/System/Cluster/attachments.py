@@ -6,8 +6,8 @@ from pathlib import Path
 
 sys.path.insert(1, str(Path(__file__).resolve().parents[1]))
 from checks import check, refused
-from cluster import wait_for
 from harness.lan import FAR, answers, ask, connect, main, sh, socket_at
+from harness.waiting import wait_until
 
 NETWORK = """
 hosts: { remote: { address: 172.20.0.9 } }
@@ -74,12 +74,12 @@ def routes(lan):
     sh(host, "ip route delete 10.96.0.0/12; ip route delete fd00:96::/108")
     check("deleted routes come back", works())
     lan.apply(NETWORK.replace('10.0.1.1/24, "fd00:1::1/', '10.0.1.254/24, "fd00:1::fe/'))
-    check("they follow the gateway", wait_for(lambda: "10.0.1.254" in sh(host, "ip route show 10.96.0.0/12"), 20, "the new gateway") and works())
+    check("they follow the gateway", wait_until(lambda: "10.0.1.254" in sh(host, "ip route show 10.96.0.0/12"), "the new gateway", 20) and works())
     lan.kill("n1")
     sh(host, "ip route add 10.70.0.0/16 via 10.0.1.254 metric 7420; ip route add 10.71.0.0/16 via 10.0.1.254")
     lan.start("n1")
-    check("a restarted node removes a route that it no longer wants", wait_for(lambda: installed() == set(ROUTES), 20, "the removal"))
-    wait_for(lambda: attach("none"), 30, "a leader")
+    check("a restarted node removes a route that it no longer wants", wait_until(lambda: installed() == set(ROUTES), "the removal", 20))
+    wait_until(lambda: attach("none"), "a leader", 30)
     check("none removes all, except the operator's own", not installed() and sh(host, "ip route show 10.71.0.0/16"))
 
 

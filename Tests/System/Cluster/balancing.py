@@ -19,7 +19,6 @@ from pathlib import Path
 
 sys.path.insert(1, str(Path(__file__).resolve().parents[1]))
 from checks import check, refused
-from cluster import wait_for
 from harness.lan import (
     FAR,
     answers,
@@ -43,6 +42,7 @@ from harness.shop import (
     tenant,
     upcalls,
 )
+from harness.waiting import wait_until
 
 TRANSIT = ["198.19.0.0/16", "fdc0:5e1f:a9e0:1::/112"]
 IP_FREEBIND = 15
@@ -137,7 +137,7 @@ def addresses(lan):
     check("get published lists routers' and containers' ports", listed == {(PROTOCOLS[kind], str(port)) for _, port, kind in doors})
     with ThreadPoolExecutor() as pool:
         capture = pool.submit(lan.ask, "n1", "capture", "outside", "--count", "1", "-w", f"{lan.directory}/capture")
-        wait_for(lambda: ask(lan.far, host_address(3), 80) or capture.done(), 30, "a frame")
+        wait_until(lambda: ask(lan.far, host_address(3), 80) or capture.done(), "a frame", 30)
         capture.result()
     with open(f"{lan.directory}/capture", "rb") as file:
         check("capture shows the client", socket.inet_aton(twin) in file.read())
@@ -229,7 +229,7 @@ def selectors(lan):
         if settings:
             pool.update(settings)
             lan.apply({"tenants": {"shop": shop}})
-        return wait_for(lambda: {(ask(place, address, port) or "nobody").split()[0] for _ in range(6)} == set(expected.split()), 30, expected)
+        return wait_until(lambda: {(ask(place, address, port) or "nobody").split()[0] for _ in range(6)} == set(expected.split()), expected, 30)
 
     check("a pool of an empty group refuses", serves("nobody", members=[{"group": "web", "port": 80}]))
     lan.container("n1", "one", "shop/b2", aliases=["api"])
@@ -242,7 +242,7 @@ def selectors(lan):
     lan.ask("n1", "member", "shop/www", "b2/two:80", "--state", "up")
     check("and leaves no entry behind", serves("one two three") and len(report(lan, "get", "pool", "shop/www")["members"]) == 1)
     check("an alias selects some", serves("one two", members=[{"alias": "api", "port": 80}], monitor={"type": "tcp", "delay": 0.2, "timeout": 0.2}))
-    check("they are checked", wait_for(lambda: {row["views"][0]["health"] for row in report(lan, "member", "shop/www")} == {"up"}, 30, "health"))
+    check("they are checked", wait_until(lambda: {row["views"][0]["health"] for row in report(lan, "member", "shop/www")} == {"up"}, "health", 30))
     check("local members are preferred", serves("one", locality="prefer") and serves("two", lan.far, host_address(2), 80))
     waiting = client_at(client.place, VIP[4], 8080, TCP)
     say(waiting)
@@ -281,7 +281,7 @@ def late_handshakes(lan):
 
     with ThreadPoolExecutor(16) as pool:
         opening = [pool.submit(client_at, client.place, vip, 8080, TCP) for vip in [*VIP.values()] * 8]
-        wait_for(lambda: half_open() >= len(opening), 30, "all SYNs")
+        wait_until(lambda: half_open() >= len(opening), "all SYNs", 30)
         lan.processes["n1"].terminate()
         lan.processes["n1"].wait()
         for server in servers:
@@ -380,7 +380,7 @@ def churn(lan):
                     ends[what] = math.inf
                     try:
                         steps[what](rng.choice("ab"))
-                        wait_for(lambda: all(lan.get(name, "/readyz")[0] == 200 for name in names), 60, "all nodes")
+                        wait_until(lambda: all(lan.get(name, "/readyz")[0] == 200 for name in names), "all nodes", 60)
                     finally:
                         ends[what] = time.monotonic()
                     disturbances[what] += 1
@@ -404,7 +404,7 @@ def upgrade(lan):
         if step:
             restart(lan, step, new)
         else:
-            wait_for(lambda: lan.ask("n1", "cluster", "upgrade"), 30, "the upgrade")
+            wait_until(lambda: lan.ask("n1", "cluster", "upgrade"), "the upgrade", 30)
             assert all(answers(f"vm {FAR[4]}", lan.far, host_address(host), 80) for host in (1, 2, 3))
         assert all(answers("vm", *path) for path in paths)
         check(f"{len(held)} connections survive the upgrade of {step or 'the format'}", all(say(client) == reply for client, reply in held))

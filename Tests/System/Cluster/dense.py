@@ -30,7 +30,7 @@ def main(binary):
     is_kernel = " master " in rack.sh("ip link show dev a", host.name)
 
     def check(what):
-        rack.wait_until(lambda: rack.fetch("a", "10.1.0.12"), 60)
+        rack.wait_until(lambda: rack.fetch("a", "10.1.0.12"), what)
         print("ok", what, flush=True)
 
     check("a flooded ARP request arrives")
@@ -45,10 +45,10 @@ def main(binary):
     orphans = holders()
     host.stop()
     host.start()
-    rack.wait_until(host.is_ready)
+    rack.wait_until(host.is_ready, "the node's return", 120)
     check("forwarding resumes after SIGKILL")
     for orphan in orphans:
-        rack.wait_until(lambda orphan=orphan: os.waitpid(int(orphan), os.WNOHANG)[0])
+        rack.wait_until(lambda orphan=orphan: os.waitpid(int(orphan), os.WNOHANG)[0], "the old holder's end", 120)
     check("the old holder's end leaves the new sockets open")
 
 

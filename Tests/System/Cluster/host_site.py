@@ -3,8 +3,9 @@ import json
 import socket
 import subprocess
 
-from cluster import Refused, wait_for
+from cluster import Refused
 from harness.lan import FAR, ROUTER, host_address, serve, sh
+from harness.waiting import wait_until
 from hosts import Place
 from servers import Server
 
@@ -156,7 +157,7 @@ class Site:
         tenant = {
             "bridges": {"b": {"subnet": ["10.5.0.0/24", "fd05::/64"], "ports": {"vm": workload}}},
             "routers": {"r": {"links": [{"bridge": "b"}], "outside": "hosts", "publish": published}}}
-        wait_for(lambda: self.server.run("selvage apply - --wait", json.dumps({"tenants": {"t": tenant}})), 30, "the manifest")
+        wait_until(lambda: self.server.run("selvage apply - --wait", json.dumps({"tenants": {"t": tenant}})), "the manifest", 30)
 
     def alarms(self):
         """Without the notices of repairs."""

@@ -7,8 +7,8 @@ from pathlib import Path
 
 sys.path.insert(1, str(Path(__file__).resolve().parents[1]))
 from checks import check
-from cluster import wait_for
 from harness.lan import answers, ask, host_address, main, sh
+from harness.waiting import wait_until
 
 NEW = "192.0.2.22"
 PUBLIC = "203.0.113.2", "203.0.113.22"
@@ -21,7 +21,7 @@ def start(lan, encrypt=False, count=3):
 
 
 def workloads(lan):
-    wait_for(lambda: list(lan.roles("n1").values()) == ["voter"] * 3, 30, "three voters")
+    wait_until(lambda: list(lan.roles("n1").values()) == ["voter"] * 3, "three voters", 30)
     for number in 1, 2, 3:
         lan.container(f"n{number}", f"c{number}", "t/b", ips=[f"10.5.0.1{number}"])
         answers(f"c{number}", lan.places["c1"], f"10.5.0.1{number}", 80)
@@ -29,13 +29,13 @@ def workloads(lan):
 
 def follows(lan, name, address):
     begin = time.monotonic()
-    wait_for(lambda: all(ask(lan.places[f"c{n}"], f"10.5.0.1{n % 3 + 1}", 80) for n in (1, 2, 3)), 30, "traffic")
+    wait_until(lambda: all(ask(lan.places[f"c{n}"], f"10.5.0.1{n % 3 + 1}", 80) for n in (1, 2, 3)), "traffic", 30)
     check(f"traffic is back after {time.monotonic() - begin:.0f} s")
-    history = wait_for(lambda: address in (text := lan.ask("n2", "history")) and text, 20, "the history")
+    history = wait_until(lambda: address in (text := lan.ask("n2", "history")) and text, "the history", 20)
     check("the history has the move", "moved to" in history and "invalid" not in history)
     certificate = f"openssl x509 -noout -checkip {address} -in {lan.data(name)}/node.crt"
-    check("the certificate has the address", wait_for(lambda: "does match" in sh(lan.far, certificate), 30, "a new certificate"))
-    check("all is green", wait_for(lambda: lan.ask("n2", "status", "--strict"), 30, "a green status"))
+    check("the certificate has the address", wait_until(lambda: "does match" in sh(lan.far, certificate), "a new certificate", 30))
+    check("all is green", wait_until(lambda: lan.ask("n2", "status", "--strict"), "a green status", 30))
 
 
 def lease(lan, encrypt=False):
@@ -66,7 +66,7 @@ def reboot(lan):
     sh(lan.hosts[2], LEASE)
     lan.start("n3", "--no-follow-address")
     words = f"n3 connects from {NEW}, not 192.0.2.3"
-    wait_for(lambda: words in str(lan.alarms("n3", "address")), 20, "the alarm")
+    wait_until(lambda: words in str(lan.alarms("n3", "address")), "the alarm", 20)
     check("switched off, both sides name the new address", f"renumber n3={NEW}" in lan.alarm("n1", "tunnels", words)["remedy"])
     lan.kill("n3")
     lan.start("n3")
@@ -108,10 +108,10 @@ def clone(lan):
     shutil.copytree(lan.data("n3"), lan.data("copy"), ignore=shutil.ignore_patterns("*.sock"))
     lan.place("copy")
     lan.start("copy")
-    check("a clone doesn't take a stopped member's place", wait_for(lambda: "may be a clone" in str(lan.alarms("copy", "address")), 30, "the alarm"))
+    check("a clone doesn't take a stopped member's place", wait_until(lambda: "may be a clone" in str(lan.alarms("copy", "address")), "the alarm", 30))
     lan.kill("copy")
     lan.start("n3")
-    wait_for(lambda: lan.ask("n1", "status", "--strict"), 30, "a green status")
+    wait_until(lambda: lan.ask("n1", "status", "--strict"), "a green status", 30)
     mac = sh(lan.hosts[2], "ip -brief link show eth0").split()[2]
     lan.machine("copy", "eth1", "02:00:00:00:00:09", "10.9.0.2/24")
     sh(lan.places["copy"], f"ip link set eth1 address {mac}; ip address add 10.9.0.1/24 dev eth1")

@@ -10,7 +10,6 @@ from pathlib import Path
 
 sys.path.insert(1, str(Path(__file__).resolve().parents[1]))
 from checks import check, refused
-from cluster import wait_for
 from harness.lan import (
     FAR,
     ROUTER,
@@ -24,6 +23,7 @@ from harness.lan import (
     sh,
     socket_at,
 )
+from harness.waiting import wait_until
 
 HOST = {family: host_address(1, family) for family in (4, 6)}
 INTERNET = {4: "203.0.113.9", 6: "2001:db8:113::9"}
@@ -96,7 +96,7 @@ def isolation(lan):
     host, _ = start(lan)
     storage = network(lan, "eth1", "vmbr1")
     paths = [path for f in (4, 6) for path in ((lan.router, NEIGHBOR[f], 80), (storage, ROUTER[f], 80))]
-    check("the host routes neither into a bridge nor out of it", wait_for(lambda: not any(ask(*path) for path in paths), 10, "isolation"))
+    check("the host routes neither into a bridge nor out of it", wait_until(lambda: not any(ask(*path) for path in paths), "isolation", 10))
     station = lan.machine("n1", "tap9", "02:00:00:00:00:08", "10.6.0.3/24")
     sh(host, "ip link set tap9 master vmbr1; sysctl -qe net.bridge.bridge-nf-call-iptables=1")
     check("the bridge still bridges", answers("eth1", station, NEIGHBOR[4], 80))
@@ -188,11 +188,11 @@ def name_servers(lan):
     with socket_at(lan.far, socket.AF_INET, socket.SOCK_DGRAM) as dead:
         dead.bind(("", 53))
         lookup = resolve(lan, FAR[4], "fe80::9%eth0")
-        check("a link-local server is asked", wait_for(lambda: lookup() == "10.0.0.9", 15, "a reply"))
+        check("a link-local server is asked", wait_until(lambda: lookup() == "10.0.0.9", "a reply", 15))
         assert all(lookup() for _ in range(20))
         check("a dead one gets few queries", 0 < len(received(dead)) < 15)
     name_server(lan.far, FAR[4], "10.0.0.1")
-    check("until it is back", wait_for(lambda: lookup() == "10.0.0.1", 15, "the first server"))
+    check("until it is back", wait_until(lambda: lookup() == "10.0.0.1", "the first server", 15))
 
 
 def resolved_stub(lan):
@@ -200,7 +200,7 @@ def resolved_stub(lan):
     for last in 53, 54:
         name_server(host, f"127.0.0.{last}", f"10.0.0.{last}")
     lookup = resolve(lan, "127.0.0.53")
-    check("the proxy of systemd-resolved replaces its stub", wait_for(lambda: lookup() == "10.0.0.54", 15, "the proxy's reply"))
+    check("the proxy of systemd-resolved replaces its stub", wait_until(lambda: lookup() == "10.0.0.54", "the proxy's reply", 15))
 
 
 def foreign_marks(lan):
@@ -265,8 +265,8 @@ def upgrade(lan):
     lan.processes["n1"].wait()
     lan.binary = new
     lan.start("n1", wait=False)
-    wait_for(lambda: all(map(say, clients)) and "fwmark 0x5e000001 " not in sh(host, "ip rule; ip -6 rule"), 30, "the new rules")
-    check("connections survive the upgrade", works(lan) and all(map(say, clients)) and wait_for(lambda: lan.ask("n1", "status", "--strict"), 20, "no alarm"))
+    wait_until(lambda: all(map(say, clients)) and "fwmark 0x5e000001 " not in sh(host, "ip rule; ip -6 rule"), "the new rules", 30)
+    check("connections survive the upgrade", works(lan) and all(map(say, clients)) and wait_until(lambda: lan.ask("n1", "status", "--strict"), "no alarm", 20))
     network(lan, "eth1", "vmbr1")
     check("and bridges are closed", not any(ask(lan.router, own, 80) for own in NEIGHBOR.values()))
 

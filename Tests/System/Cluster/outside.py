@@ -9,7 +9,6 @@ from pathlib import Path
 
 sys.path.insert(1, str(Path(__file__).resolve().parents[1]))
 from checks import check, refused
-from cluster import wait_for
 from harness.lan import (
     FAR,
     METADATA,
@@ -24,6 +23,7 @@ from harness.lan import (
     sh,
     socket_at,
 )
+from harness.waiting import wait_until
 from servers import blocks, page
 
 UDP = socket.SOCK_DGRAM
@@ -58,7 +58,7 @@ def way_out(lan):
 
     subprocess.Popen(lan.router.command("dnsmasq", "--no-daemon", "--conf-file=/dev/null", "--no-resolv", f"--host-record=far.example,{FAR[4]}"),
                      stderr=subprocess.DEVNULL)
-    check("names resolve by the host's servers", wait_for(lambda: a2.run("dig", "+short", "@10.0.1.1", "far.example") == FAR[4], 15, "an answer"))
+    check("names resolve by the host's servers", wait_until(lambda: a2.run("dig", "+short", "@10.0.1.1", "far.example") == FAR[4], "an answer", 15))
     check("all is green", lan.ask("n1", "status", "--strict"))
 
     n1 = lan.hosts[0]
@@ -81,7 +81,7 @@ def way_out(lan):
     lan.apply({"tenants": {name: tenant(outside="none") for name in "ab"}})
     sh(n1, "nft delete table inet own")
     left = "ip -brief link; ip rule; ip -6 rule; nft list ruleset"
-    check("nothing stays", wait_for(lambda: not any(word in sh(n1, left) for word in ("sel-way", "fwmark", "nat hook")), 10, "the removal"))
+    check("nothing stays", wait_until(lambda: not any(word in sh(n1, left) for word in ("sel-way", "fwmark", "nat hook")), "the removal", 10))
     sh(n1, f"ip route add default via {ROUTER[4]}")
     sh(lan.hosts[1], f"ip route add {FAR[4]} via {host_address(1)}")
     check("but the host doesn't become a router", not ask(lan.hosts[1], FAR[4], 80))
@@ -146,9 +146,9 @@ def way_in(lan):
         check(f"IPv{family}: a machine sees the client that asks its host", answers(f"one {FAR[family]}", lan.far, first, 8080))
         check("all reach it at both hosts", all(answers("one", client, address, 8080) for client in (lan.far, n1, n2, one, other) for address in (first, second)))
         check("a range, on one host", answers("one", lan.far, second, 5003, UDP, size=3000) and not ask(lan.far, first, 5003, UDP))
-        wait_for(lambda: "down" in lan.ask("n1", "member", "a/www"), 20, "a failed health check")
+        wait_until(lambda: "down" in lan.ask("n1", "member", "a/www"), "a failed health check", 20)
         for address in first, second:
-            wait_for(lambda address=address: {(ask(lan.far, address, 80) or "")[:3] for _ in range(20)} == {"one", "two"}, 20, "both members")
+            wait_until(lambda address=address: {(ask(lan.far, address, 80) or "")[:3] for _ in range(20)} == {"one", "two"}, "both members", 20)
         check("a pool's working members share its connections")
     check("the host reaches it at 127.0.0.1", answers("one", n2, "127.0.0.1", 8080))
     check("a client with the machine's own address does", answers("twin", lan.router, host_address(1), 8081))
@@ -179,13 +179,13 @@ def shared_card(lan):
     check("and a machine on the bridge, in both families",
           all(answers("station", client, address, 80) for client in (lan.router, *lan.hosts) for address in ("192.0.2.60", "2001:db8:2::60")))
     check("no frame comes twice", all("DUP" not in client.run("ping", "-c", "3", "-i", "0.05", "192.0.2.60") for client in (lan.router, *lan.hosts)))
-    check("all is green", wait_for(lambda: lan.ask("n1", "status", "--strict"), 10, "a green status"))
+    check("all is green", wait_until(lambda: lan.ask("n1", "status", "--strict"), "a green status", 10))
     sh(lan.hosts[0], "nft flush ruleset; tc qdisc delete dev $(ip -brief link | grep -o '^sel-nic[0-9a-f]*') clsact")
     check("damage is mended", all(answers("www", client, "192.0.2.80", 80) for client in (lan.far, lan.hosts[0])))
     subprocess.run(["ip", "link", "set", "to-n1", "down"], check=True)
     check("another host takes over", all(answers("www", client, "192.0.2.80", 80) for client in (lan.far, *lan.hosts[1:])))
-    wait_for(lambda: lan.ask("n2", "delete", "port", "home/lan/n2"), 20, "a change")
-    check("the card is as before", wait_for(lambda: "PROMISC" not in sh(lan.hosts[1], "ip link show eth0"), 10, "the removal"))
+    wait_until(lambda: lan.ask("n2", "delete", "port", "home/lan/n2"), "a change", 20)
+    check("the card is as before", wait_until(lambda: "PROMISC" not in sh(lan.hosts[1], "ip link show eth0"), "the removal", 10))
 
 
 def metadata(lan):
@@ -230,7 +230,7 @@ def crowd(lan):
             sender.sendto(b"", target)
         return lan.alarms("n1", "outside")
 
-    check("a router that fills the host's table is named", "a/gw have too many" in wait_for(is_refused, 120, "an alarm")[0]["cause"])
+    check("a router that fills the host's table is named", "a/gw have too many" in wait_until(is_refused, "an alarm", 120)[0]["cause"])
     check("it gets no new connections, and others do", not ask(loud, FAR[4], 80) and answers("far", quiet, FAR[4], 80))
 
 

@@ -6,8 +6,8 @@ from pathlib import Path
 
 sys.path.insert(1, str(Path(__file__).resolve().parents[1]))
 from checks import check, refused
-from cluster import wait_for
 from harness.lan import FAR, answers, ask, host_address, main, serve, sh
+from harness.waiting import wait_until
 
 UDP = socket.SOCK_DGRAM
 NETWORK = """
@@ -87,7 +87,7 @@ def neighbors(lan):
         lan.container("n2", f"server{number}", "shop/front", ips=addresses, mac=f"02:42:00:00:00:0{number}")
         if number == 2:
             check("neighbors learn a new MAC unasked",
-                  wait_for(lambda: all("00:00:02" in client.run("ip", "neighbor", "show", address) for address in addresses), 4, "new entries"))
+                  wait_until(lambda: all("00:00:02" in client.run("ip", "neighbor", "show", address) for address in addresses), "new entries", 4))
         for address in addresses:
             answers(f"server{number}", client, address, 80)
         lan.cni("DEL", "n2", f"server{number}", "shop/front")
@@ -102,7 +102,7 @@ def neighbors(lan):
 
     check("an alias stands for all its containers in the client's networks", resolved() == ["10.0.2.11", "10.0.2.12"])
     lan.cni("DEL", "n2", "db2", "shop/back")
-    check("and ends with each", wait_for(lambda: resolved() == ["10.0.2.11"], 10, "one address"))
+    check("and ends with each", wait_until(lambda: resolved() == ["10.0.2.11"], "one address", 10))
 
 
 main(by_way_out, by_attachment, neighbors)

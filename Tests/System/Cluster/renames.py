@@ -5,9 +5,9 @@ from pathlib import Path
 
 sys.path.insert(1, str(Path(__file__).resolve().parents[1]))
 from checks import check
-from cluster import wait_for
 from harness.lan import FAR, answers, connect, host_address, main, say, sh
 from harness.shop import VM, report, tenant
+from harness.waiting import wait_until
 
 
 def renames(lan):
@@ -19,7 +19,7 @@ def renames(lan):
     address = server.addresses[4]
     box = lan.container("n2", "box", "shop/b1")
     lan.ask("n1", "attach", "shop/b1")
-    wait_for(lambda: report(lan, "get", "port", "shop/b1/vm")["macSource"] == "learned", 20, "the MAC")
+    wait_until(lambda: report(lan, "get", "port", "shop/b1/vm")["macSource"] == "learned", "the MAC", 20)
     lan.ask("n1", "add", "router", "gw", "publish", "port=81", "to=vm", "target=8080", "--wait")
     answers("vm", lan.far, host_address(2), 81)
     sessions = [connect(client.place, address, 8080), connect(server.place, FAR[4], 80), connect(lan.far, host_address(2), 81)]

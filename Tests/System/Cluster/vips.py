@@ -16,7 +16,6 @@ from pathlib import Path
 sys.path.insert(1, str(Path(__file__).resolve().parents[1]))
 import timing
 from checks import check, refused
-from cluster import wait_for
 from harness.lan import (
     FAR,
     ROUTER,
@@ -30,6 +29,7 @@ from harness.lan import (
     sh,
     socket_at,
 )
+from harness.waiting import wait_until
 
 KINDS = socket.SOCK_STREAM, socket.SOCK_DGRAM
 INNER = ["10.96.0.1", "fd00:96::1"]
@@ -55,7 +55,7 @@ def everywhere(expected, place, addresses, port=80):
 
 
 def nowhere(place, addresses, port=80):
-    return wait_for(lambda: not any(ask(place, address, port) for address in addresses), 30, f"silence at {addresses}")
+    return wait_until(lambda: not any(ask(place, address, port) for address in addresses), f"silence at {addresses}", 30)
 
 
 class Shop:
@@ -97,10 +97,10 @@ class Shop:
         return found.pop() if len(found) == 1 else None
 
     def reports(self, number, *expected):
-        return wait_for(lambda: self.health(number) == expected, 20, f"{expected} from n{number}")
+        return wait_until(lambda: self.health(number) == expected, f"{expected} from n{number}", 20)
 
     def holders(self, addresses):
-        return [wait_for(lambda address=address: ask(self.lan.far, address, 80), 40, f"an answer at {address}")[1] for address in addresses]
+        return [wait_until(lambda address=address: ask(self.lan.far, address, 80), f"an answer at {address}", 40)[1] for address in addresses]
 
     def stop(self, name):
         process = self.lan.processes.pop(name)
@@ -240,13 +240,13 @@ def failover(lan):
     shop.vip("taken", [host_address(2)], port=81, publish=True, announce=True)
 
     def unique():
-        return wait_for(lambda: all(arp_replies(lan, address) == 1 for address in addresses[:8]), 40, "one holder for each address")
+        return wait_until(lambda: all(arp_replies(lan, address) == 1 for address in addresses[:8]), "one holder for each address", 40)
 
     def cable(name, state):
         subprocess.run(["ip", "link", "set", f"to-{name}", state], check=True)
 
     check("one host answers for each address", unique())
-    check("and none for another host", wait_for(lambda: arp_replies(lan, host_address(2)) == 1, 10, "one reply"))
+    check("and none for another host", wait_until(lambda: arp_replies(lan, host_address(2)) == 1, "one reply", 10))
     before = shop.holders(addresses)
     check("addresses are spread", len(set(before)) > 1)
     for host in lan.hosts:
@@ -263,7 +263,7 @@ def failover(lan):
     check(f"only the addresses of a failed host move ({seconds:.1f} s)",
           all(old in (new, "3") for old, new in zip(before, after, strict=True)) and seconds < timing.bound(6, 30))
     cable("n3", "up")
-    wait_for(lambda: lan.status("n3").get("leader"), 30, "the return of n3")
+    wait_until(lambda: lan.status("n3").get("leader"), "the return of n3", 30)
     check("they don't move back", unique() and shop.holders(addresses) == after)
 
     clients = [connect(lan.far, address, 80) for address in addresses]
@@ -273,7 +273,7 @@ def failover(lan):
     moves = [lan.log(name).count("VIPs on its LAN") for name in ("n1", "n2", "n3")]
     for name, end in ("n1", shop.stop), ("n2", lan.kill):
         end(name)
-        wait_for(lambda name=name: not ask(lan.far, addresses[after.index(name[1])], 80), 10, "a timeout")
+        wait_until(lambda name=name: not ask(lan.far, addresses[after.index(name[1])], 80), "a timeout", 10)
         lan.start(name)
         unique()
     sh(lan.router, "ip neighbor flush dev eth0")
@@ -281,22 +281,22 @@ def failover(lan):
     check("and break no connection", [say(client)[1] for client in clients] == after)
 
     cut_off(lan.hosts[1])
-    check("a host that is cut off from the cluster yields", wait_for(lambda: "2" not in shop.holders(addresses), 40, "the move") and unique())
+    check("a host that is cut off from the cluster yields", wait_until(lambda: "2" not in shop.holders(addresses), "the move", 40) and unique())
     shop.stop("n1")
     lan.kill("n3")
-    check("the last host takes over without a leader", wait_for(lambda: set(shop.holders(addresses)) == {"2"}, 40, "the move"))
+    check("the last host takes over without a leader", wait_until(lambda: set(shop.holders(addresses)) == {"2"}, "the move", 40))
 
 
 def learner(lan):
     shop = Shop(lan, 2)
-    wait_for(lambda: lan.ask("n1", "cluster", "demote", "n2") is not None, 30, "the demotion")
+    wait_until(lambda: lan.ask("n1", "cluster", "demote", "n2") is not None, "the demotion", 30)
     shop.near(members(2))
     shop.vip("lb", ON_LAN, "near", publish=True, announce=True)
     assert shop.sees_client("w2", ON_LAN)
     shop.near(members(1, 2))
     cut_off(lan.hosts[1])
     check("a learner that is cut off yields, although it remembers its leader",
-          wait_for(lambda: shop.holders(ON_LAN) == ["1", "1"] and arp_replies(lan, ON_LAN[0]) == 1, 30, "n1 as the only holder"))
+          wait_until(lambda: shop.holders(ON_LAN) == ["1", "1"] and arp_replies(lan, ON_LAN[0]) == 1, "n1 as the only holder", 30))
 
 
 def bgp(lan):
@@ -312,17 +312,17 @@ def bgp(lan):
     files.write_text(text)
     shop.router["hostBgp"] = {"as": 65001, "peers": [{"address": address, "as": 65000} for address in ROUTER.values()]}
     shop.vip("lb", ROUTED, "near", publish=True, announce=True)
-    check("a missing session is an alarm", wait_for(lambda: ROUTER[4] in str(lan.alarms("n1", "vip")), 40, "an alarm"))
+    check("a missing session is an alarm", wait_until(lambda: ROUTER[4] in str(lan.alarms("n1", "vip")), "an alarm", 40))
     subprocess.Popen(lan.router.command("bird", "-f", "-c", files, "-s", f"{files}.ctl"))
 
     def routed(*numbers):
         def hops():
             words = sh(lan.router, f"ip route show {ROUTED[0]}; ip -6 route show {ROUTED[1]}").split()
             return {words[at + 1] for at, word in enumerate(words) if word == "via"}
-        return wait_for(lambda: hops() == {address for number in numbers for address in of_host(number)}, 60, f"routes to {numbers}")
+        return wait_until(lambda: hops() == {address for number in numbers for address in of_host(number)}, f"routes to {numbers}", 60)
 
     def established():
-        return wait_for(lambda: lan.ask("n2", "bgp", "status", "--host", "n2").count("established") == 2, 40, "both sessions")
+        return wait_until(lambda: lan.ask("n2", "bgp", "status", "--host", "n2").count("established") == 2, "both sessions", 40)
 
     def daemons():
         found = subprocess.run(["pgrep", "-f", f"^bird -f -c {lan.socket('n2')}"], capture_output=True, check=False)
@@ -336,18 +336,18 @@ def bgp(lan):
     removals = log.read_text().count("> removed")
     for end in shop.stop, lan.kill:
         end("n2")
-        wait_for(lambda: not daemons(), 20, "the end of BIRD")
+        wait_until(lambda: not daemons(), "the end of BIRD", 20)
         lan.start("n2")
         established()
-        wait_for(lambda: "restart active" not in lan.router.run("birdc", "-s", f"{files}.ctl", "show protocols all"), 30, "the end of the restart")
+        wait_until(lambda: "restart active" not in lan.router.run("birdc", "-s", f"{files}.ctl", "show protocols all"), "the end of the restart", 30)
     os.kill(old := daemons()[0], signal.SIGKILL)
-    wait_for(lambda: daemons() not in ([], [old]), 20, "a new BIRD")
+    wait_until(lambda: daemons() not in ([], [old]), "a new BIRD", 20)
     check("routes outlast restarts of node and BIRD", established() and shop.sees_client("w2", ROUTED) and log.read_text().count("> removed") == removals > 0)
     shop.near(members(1, leaving=True))
     check("leaving members are the last resort", routed(1) and shop.sees_client("w1", ROUTED))
     shop.vips = {}
     shop.apply()
-    check("routes and daemon end with the last VIP", routed() and wait_for(lambda: not daemons(), 10, "the end of BIRD"))
+    check("routes and daemon end with the last VIP", routed() and wait_until(lambda: not daemons(), "the end of BIRD", 10))
 
 
 def health(lan):
@@ -362,17 +362,17 @@ def health(lan):
     check("a taken health port is an alarm", lan.alarm("n1", "vip", "health port 900"))
     rival.shutdown(socket.SHUT_RDWR)
     check("until it is free", shop.reports(1, 200, 1) and lan.calm("n1", "vip"))
-    idle = [wait_for(lambda: connect(lan.router, host_address(1), 900), 10, "a connection") for _ in range(300)]
+    idle = [wait_until(lambda: connect(lan.router, host_address(1), 900), "a connection", 10) for _ in range(300)]
     check("idle clients give way to new ones", shop.reports(1, 200, 1) and idle[0].recv(1) == b"")
     check("an endless request gets no answer", not ask(lan.router, host_address(1), 900, size=10_000))
     shop.pools["near"]["monitor"] = {"type": "tcp", "delay": 1, "timeout": 1}
     shop.near(members(1, port=81))
-    check("failed members don't count", shop.reports(1, 503, 0) and wait_for(lambda: not arp_replies(lan, ON_LAN[0]), 10, "silence"))
+    check("failed members don't count", shop.reports(1, 503, 0) and wait_until(lambda: not arp_replies(lan, ON_LAN[0]), "silence", 10))
     serve(shop.servers[0], "back", 81)
     check("until they recover", shop.reports(1, 200, 1) and answers("back", lan.far, ON_LAN[0], 80) and len(threads()) == 3)
     shop.vips = {}
     shop.apply()
-    check("no thread or port outlasts the last VIP", wait_for(lambda: not threads(), 10, "their end") and ":900 " not in sh(lan.hosts[0], "ss -ltn"))
+    check("no thread or port outlasts the last VIP", wait_until(lambda: not threads(), "their end", 10) and ":900 " not in sh(lan.hosts[0], "ss -ltn"))
 
 
 def many(lan):

@@ -24,7 +24,7 @@ from stage import (
     settle,
     shows,
     visit,
-    wait_for,
+    wait_until,
 )
 
 PEERS = "- { id: peers, group: [db] }"
@@ -86,7 +86,7 @@ def mend_and_undo(page, look):
     look(page)
     click(page, "Apply")
     shows(page, "Applied", ".notice")
-    wait_for(connects, "the connection passes")
+    wait_until(connects, "the connection passes")
     page.go_back()
     shows(page, "Arrives at acme/db/sql1")
     visit(page, "traffic?filter=desk+5432")
@@ -101,7 +101,7 @@ def mend_and_undo(page, look):
     look(page)
     click(page, "Undo revision")
     shows(page, "was undone", ".notice")
-    wait_for(lambda: not connects(), "the connection is dropped again")
+    wait_until(lambda: not connects(), "the connection is dropped again")
 
 
 def operator():
@@ -134,12 +134,12 @@ def allow_this():
     shows(page, re.compile("Opens.*tcp 5432.*acme/office/desk.*sql2.*ClosesNothing"), "dialog")
     revision = apply(page)
     shows(page, "Arrives at acme/db/sql1")
-    wait_for(connects, "the connection passes")
+    wait_until(connects, "the connection passes")
     visit(page, "groups?filter=10.0.3.31")
     click(page, "2 workloads", "link")
     expect(page.locator("td:first-child")).to_have_text(["acme/db/sql1", "acme/db/sql2"])
     lab.ask("undo", revision)
-    wait_for(lambda: not connects(), "the connection is dropped again")
+    wait_until(lambda: not connects(), "the connection is dropped again")
 
 
 def tenant():
@@ -186,7 +186,7 @@ def controls():
     shows(page, "draining")
     assert "drain" in lab.ask("member", "acme/www")
     click(page, "Enable")
-    wait_for(lambda: "drain" not in lab.ask("export", "--tenant", "acme"), "the member is used again")
+    wait_until(lambda: "drain" not in lab.ask("export", "--tenant", "acme"), "the member is used again")
     visit(page, SQL1)
     click(page, "Disable")
     shows(page, "sql1disabled", ".canvas")
@@ -256,7 +256,7 @@ def strangers():
         assert word in subprocess.check_output(["curl", "--noproxy", "*", "-ks", *files, "-H", f"Sec-Fetch-Site: {site}", API + "v1/session"], text=True)
     # This browser only copies the file that it is told to open.
     lab.console("--server", urlsplit(API).netloc, "--ca", lab.work / "authorities.pem", *files, browser=f"cp -pt {lab.work}")
-    file = wait_for(lambda: next((one for one in lab.work.glob("*.html") if one.stat().st_size), None), "the browser")
+    file = wait_until(lambda: next((one for one in lab.work.glob("*.html") if one.stat().st_size), None), "the browser")
     assert file.stat().st_mode & 0o077 == 0
     page = lab.page(file.as_uri())
     shows(page, "certificate person, viewer", "header")

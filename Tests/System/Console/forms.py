@@ -20,7 +20,7 @@ from stage import (
     settle,
     shows,
     visit,
-    wait_for,
+    wait_until,
 )
 
 DESK, KIOSK = "shop/lan/desk", "shop/lan/kiosk"
@@ -75,7 +75,7 @@ def each_filter():
         shows(page, re.compile("Opens(?!Nothing).*ClosesNothing"), "dialog")
         apply_and_compare(page)
         shows(page, "Arrives at")
-        wait_for(lambda client=client, target=target: replies(client, target), target)
+        wait_until(lambda client=client, target=target: replies(client, target), target)
         lab.ask("apply", "-", "--wait", text=ORIGINAL)
 
 
@@ -91,7 +91,7 @@ def two_filters():
     click(page, "Allow this")
     expect(page.locator("dialog option")).to_have_text(["shop/web", "shop/all"])
     apply(page)
-    wait_for(lambda: replies(KIOSK, "TCP:10.0.2.21:8080"), "both rules apply")
+    wait_until(lambda: replies(KIOSK, "TCP:10.0.2.21:8080"), "both rules apply")
     assert not replies(DESK, "TCP:10.0.2.21:8080")
 
 
@@ -108,7 +108,7 @@ def stateful_chains():
         shows(page, f"chain shop/{chain}", "aside .callout")
         click(page, "Allow this")
         apply(page)
-    wait_for(lambda: replies(DESK, "UDP:10.0.2.22:5353"), "the reply passes")
+    wait_until(lambda: replies(DESK, "UDP:10.0.2.22:5353"), "the reply passes")
 
 
 def no_rule_helps():
@@ -133,7 +133,7 @@ def tenant():
     click(page, "Allow this")
     fill(page, {"Address of h1": "192.0.2.1"})
     apply(page)
-    wait_for(lambda: replies("h2", "TCP:192.0.2.1:81"), "the published port")
+    wait_until(lambda: replies("h2", "TCP:192.0.2.1:81"), "the published port")
     expect(page.locator(".toolbar button")).to_have_text(["New network", "Add rule"])
 
 
@@ -144,7 +144,7 @@ def network():
         fill(page, {"Tenant": tenant, "Name": "test", "Subnets": "10.0.7.0/24, fd00:7::/64", "Router": router})
         audit(page)
         apply_and_compare(page)
-    wait_for(lambda: replies(DESK, "10.0.7.1"), "the router's address in the new network")
+    wait_until(lambda: replies(DESK, "10.0.7.1"), "the router's address in the new network")
     assert "dhcp" in lab.ask("export", "--tenant", "fresh")
     shows(page, "test-gw", ".canvas")
     assert len({tenant.bounding_box()["y"] for tenant in page.locator(".tenant").all()}) == 1, "small tenants are side by side"
@@ -167,7 +167,7 @@ def rule_and_published_port():
     shows(page, re.compile("Opens.*83.*ClosesNothing"), "dialog")
     audit(page)
     apply_and_compare(page)
-    wait_for(lambda: replies("h2", "TCP:192.0.2.1:83"), "the new published port")
+    wait_until(lambda: replies("h2", "TCP:192.0.2.1:83"), "the new published port")
     click(page, "Add rule")
     fill(page, {"Security group": "shop/new", "Protocol": "Any", "Source": "web"})
     apply_and_compare(page)
@@ -304,14 +304,14 @@ def maintenance():
     page.get_by_role("row").filter(has_text="leaked").get_by_role("button").click()
     audit(page)
     click(page, "Revoke leaked for good")
-    wait_for(lambda: "leaked" not in lab.ask("cluster", "keys", "list"), "the key's end")
+    wait_until(lambda: "leaked" not in lab.ask("cluster", "keys", "list"), "the key's end")
     click(page, "Close")
     page.get_by_role("row").filter(has_text="h2").get_by_role("button", name="Drain").click()
     shows(page, "still on this host", "dialog")
     click(page, "Drain host")
-    wait_for(lambda: stored("host", "h2").get("drained"), "the drain")
+    wait_until(lambda: stored("host", "h2").get("drained"), "the drain")
     click(page, "Return to service")
-    wait_for(lambda: not stored("host", "h2").get("drained"), "the drain's end")
+    wait_until(lambda: not stored("host", "h2").get("drained"), "the drain's end")
 
 
 def service_map():

@@ -16,7 +16,8 @@ from pathlib import Path
 from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import expect, sync_playwright
 
-sys.path.append(str(Path(__file__).resolve().parents[1] / "Cluster"))
+sys.path[1:1] = [str(Path(__file__).resolve().parents[1] / directory) for directory in (".", "Cluster")]
+from harness.waiting import wait_until
 from logs import keep_logs, lab_directory
 
 BINARY = os.path.abspath(sys.argv[1])
@@ -27,14 +28,6 @@ PATIENCE = 30
 # The browser reaches nothing but loopback.
 FLAGS = ["--no-proxy-server", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"]
 expect.set_options(timeout=PATIENCE * 1000)
-
-
-def wait_for(condition, what):
-    end = time.monotonic() + PATIENCE
-    while not (result := condition()):
-        assert time.monotonic() < end, what
-        time.sleep(0.05)
-    return result
 
 
 def largest():
@@ -92,7 +85,7 @@ class Stage(contextlib.ExitStack):
         self.start(self.at(host, "socat", f"UNIX-LISTEN:{path},fork,backlog=128", "TCP:127.0.0.1:7421,nodelay"), stderr=subprocess.DEVNULL)
         self.start(["socat", f"TCP-LISTEN:{port},bind=127.0.0.1,fork,reuseaddr,nodelay,backlog=128", f"UNIX:{path}"], stderr=subprocess.DEVNULL)
         probe = ["curl", "--noproxy", "*", "-ksfo", "/dev/null", f"https://127.0.0.1:{port}/healthz"]
-        wait_for(lambda: subprocess.run(probe, check=False).returncode == 0, "the API's port")
+        wait_until(lambda: subprocess.run(probe, check=False).returncode == 0, "the API's port")
         return f"https://127.0.0.1:{port}/"
 
     def page(self, address, **options):

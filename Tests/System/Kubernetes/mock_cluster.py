@@ -5,8 +5,8 @@ import json
 import resource
 
 import hosts
-from cluster import wait_for
 from harness.lan import FAR, ROUTER, host_address
+from harness.waiting import wait_until
 from mock_api import MockAPI
 from probes import FAMILIES, Place, Servers, by_family
 from testbed import POD_NETWORKS, SERVICE_NETWORKS, run
@@ -84,7 +84,7 @@ class MockCluster(contextlib.ExitStack):
     def pod(self, name, namespace="default", node="n1", port=80, annotations=None, **options):
         """Schedules a pod, connects it, and serves at its PORTS."""
         item = self.schedule(name, namespace, node, port, annotations)
-        result = wait_for(lambda: self.connect(item, node, **options), 30, f"the start of pod {name}")
+        result = wait_until(lambda: self.connect(item, node, **options), f"the start of pod {name}", 30)
         sandbox, ports = self.lan.places[name], both_protocols(containerPort=port)
         pod = self.running[name] = Place(name, netns(sandbox), by_family(entry["address"].split("/")[0] for entry in result["ips"]), node)
         pod.namespace, pod.ports, pod.mac = namespace, ports, result["interfaces"][-1]["mac"]
@@ -121,11 +121,11 @@ class MockCluster(contextlib.ExitStack):
         return [event["message"] for event in self.api.events if (event["involvedObject"]["name"], event["type"]) == (name, kind)]
 
     def warning(self, name):
-        return wait_for(lambda: self.events(name, "Warning"), 30, f"an Event about {name}")[0]
+        return wait_until(lambda: self.events(name, "Warning"), f"an Event about {name}", 30)[0]
 
     def balancer(self, service):
         """Waits for a Service's addresses in both families."""
         def assigned():
             return self.api.get("services", service.name).get("status", {}).get("loadBalancer", {}).get("ingress", [])
-        wait_for(lambda: len(assigned()) == len(FAMILIES), 30, f"the addresses of {service.name}")
+        wait_until(lambda: len(assigned()) == len(FAMILIES), f"the addresses of {service.name}", 30)
         return at(*(entry["ip"] for entry in assigned()))

@@ -9,9 +9,10 @@ import struct
 import traceback
 
 from checks import check
-from cluster import SLOWNESS, wait_for
+from cluster import SLOWNESS
 from harness.lan import sh, socket_at
 from harness.shop import upcalls
+from harness.waiting import wait_until
 from mock_cluster import MockCluster
 from probes import (
     BLOCKED,
@@ -58,7 +59,7 @@ def cluster_ips(k):
     assert all(ask(connection).server == "b" for connection in steady + streams)
     k.endpoints(service, [d])
     expect("new connections follow an endpoint change", probes([a, b, *k.nodes], [service], 8000, [d]))
-    check("so do UDP flows", wait_for(lambda: all(ask(flow).server == "d" for flow in steady), 20, "the move of UDP flows"))
+    check("so do UDP flows", wait_until(lambda: all(ask(flow).server == "d" for flow in steady), "the move of UDP flows", 20))
     check("TCP connections stay", all(ask(stream).server == "b" for stream in streams))
     k.endpoints(service, [])
     expect("without endpoints it refuses", probes([a, k.node("n1")], [service], 8000, REFUSED))
@@ -77,7 +78,7 @@ def published(k):
     for family, address in external.addresses.items():
         sh(k.lan.router, f"ip route add {address} via {k.node('n1').addresses[family]}")
     service = k.service([b], type="LoadBalancer", externalIPs=list(external.addresses.values()))
-    status = wait_for(lambda: k.api.get("services", service.name).get("status"), 30, "the Service's status")
+    status = wait_until(lambda: k.api.get("services", service.name).get("status"), "the Service's status", 30)
     balancer = at(*(entry["ip"] for entry in status["loadBalancer"]["ingress"]))
     assert len(balancer.addresses) == 2, status
     for what, targets, port in ("a NodePort", k.nodes, service.node_port), ("an external IP", [external], 8000), ("a LoadBalancer", [balancer], 8000):
@@ -170,7 +171,7 @@ def sctp(k):
         with endpoint(b, family) as server:
             server.listen()
             for pod in a, c:
-                wait_for(lambda pod=pod, family=family: talk(pod, family, server), 10, f"an IPv{family} association of {pod}")
+                wait_until(lambda pod=pod, family=family: talk(pod, family, server), f"an IPv{family} association of {pod}", 10)
             check(f"an SCTP Service works by IPv{family}, for allowed clients only", not talk(d, family, server))
 
 
@@ -236,7 +237,7 @@ def egress_isolation(k):
             return not wrong
 
         with contextlib.suppress(AssertionError):
-            wait_for(is_right, 10, what)
+            wait_until(is_right, what, 10)
         check("\n".join([what, *sorted(wrong)]), not wrong)
 
     settles("without a policy, datagrams get out by broadcast, by the router's MAC and by the NodePort",

@@ -2,9 +2,9 @@
 from concurrent.futures import ThreadPoolExecutor
 
 from checks import check
-from cluster import wait_for
 from harness.lan import sh
 from harness.shop import restart
+from harness.waiting import wait_until
 from mock_api import CUT_PAGE, DOWN, EXPIRED_PAGE, FAILED_PAGE
 from mock_cluster import MockCluster
 from probes import BLOCKED, expect, probes
@@ -25,26 +25,26 @@ def has_pools(k, service):
 def await_failures(k, *resources):
     """The second attempt shows that the controller has handled the first."""
     k.api.failures.clear()
-    wait_for(lambda: all(k.api.failures[resource] >= 2 for resource in resources), 30, f"failed requests for {resources}")
+    wait_until(lambda: all(k.api.failures[resource] >= 2 for resource in resources), f"failed requests for {resources}", 30)
 
 
 def await_translation(k):
     """Has a Service made and deleted. Then the controller has acted on all that it knew before."""
     marker = k.service([])
-    wait_for(lambda: has_pools(k, marker), 30, "the translation of a Service")
+    wait_until(lambda: has_pools(k, marker), "the translation of a Service", 30)
     k.api.delete("services", marker.name)
-    wait_for(lambda: not has_pools(k, marker), 30, "the deletion of a Service")
+    wait_until(lambda: not has_pools(k, marker), "the deletion of a Service", 30)
 
 
 def expired_watch(k):
     a, b = k.pods("ab")
     old = k.service([b])
-    wait_for(lambda: has_pools(k, old), 30, "the translation of a Service")
+    wait_until(lambda: has_pools(k, old), "the translation of a Service", 30)
     with k.api.changing():
         k.api.delete("services", old.name)
         new = k.service([b])
         k.api.compact("services")
-    check("after 410 Gone, a missed deletion takes effect", wait_for(lambda: not has_pools(k, old), 30, "the deletion"))
+    check("after 410 Gone, a missed deletion takes effect", wait_until(lambda: not has_pools(k, old), "the deletion", 30))
     expect("and so does a missed Service", probes([a], [new], 8000, [b]))
 
 
@@ -71,7 +71,7 @@ def rotated_token(k):
     await_failures(k, "services")
     assert not has_pools(k, service)
     k.api.token_file.write_text("second\n")
-    check("watches and writes use a rotated tokenFile", wait_for(lambda: k.api.get("services", service.name).get("status"), 30, "a status"))
+    check("watches and writes use a rotated tokenFile", wait_until(lambda: k.api.get("services", service.name).get("status"), "a status", 30))
 
 
 def unknown_policies(k):
@@ -81,7 +81,7 @@ def unknown_policies(k):
     k.create("networkpolicies", "late", spec=selecting(name="late") | {"ingress": ONLY_PORT_80})
     with ThreadPoolExecutor(1) as pool:
         start = pool.submit(k.pod, "late")
-        wait_for(lambda: "late" in k.lan.places, 30, "the pod's sandbox")
+        wait_until(lambda: "late" in k.lan.places, "the pod's sandbox", 30)
         await_translation(k)
         check("while the policy watch is down, Services go on and a new pod waits", "late.default" not in k.objects("ports") and not start.done())
         k.api.faults = {}
@@ -102,7 +102,7 @@ def quotas(k, service):
     expect("the policy's namespace fails closed, and other namespaces and Services go on",
            probes([a], [red, bystander], 80, BLOCKED) + probes([a], [surplus], 8000, BLOCKED) + probes([b], [service], 8000, [a]))
     k.apply(pools=100, chains=100)
-    wait_for(lambda: "red.red_ingress" in k.objects("chains"), 30, "the policy's chain")
+    wait_until(lambda: "red.red_ingress" in k.objects("chains"), "the policy's chain", 30)
     expect("both recover when the quotas are raised", probes([a], [surplus], 8000, [b]) + probes([a], [red], 80, [red])
            + probes([a], [red], 81, BLOCKED) + probes([a], [bystander], 81, [bystander]))
 
@@ -117,7 +117,7 @@ def retirement(k, service):
     with k.api.changing():
         k.api.token = "revoked"
     k.apply(retired=True)
-    check("`retired` removes objects, routes and NodePorts, without the API server", wait_for(lambda: not any(remains()), 30, "the removal"))
+    check("`retired` removes objects, routes and NodePorts, without the API server", wait_until(lambda: not any(remains()), "the removal", 30))
     check("the operator's objects stay", "pods" in k.objects("bridges") and "gw" in k.objects("routers") and k.lan.calm("n1", "kubernetes"))
 
 

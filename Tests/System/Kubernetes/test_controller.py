@@ -2,8 +2,8 @@
 import json
 
 from checks import check, refused
-from cluster import wait_for
 from expectations import Application, expect_open, hold
+from harness.waiting import wait_until
 from probes import BLOCKED, expect, probes
 from pytest import mark
 from testbed import NODES, until
@@ -130,9 +130,9 @@ def test_history(k):
     try:
         for _ in range(510):
             name = k.create_pod("n3")
-            wait_for(lambda name=name: has_port(name), 60, f"the creation of the port of {name}")
+            wait_until(lambda name=name: has_port(name), f"the creation of the port of {name}", 60)
             k.api.delete("pods", name, gracePeriodSeconds=0)
-            wait_for(lambda name=name: not has_port(name), 60, f"the deletion of the port of {name}")
+            wait_until(lambda name=name: not has_port(name), f"the deletion of the port of {name}", 60)
     finally:
         k.testbed.start_kubelet("n3")
         k.testbed.wait_ready()

@@ -13,12 +13,12 @@ import shutil
 import signal
 import subprocess
 import sys
-import time
 from pathlib import Path
 
 import outside
 from api import API, SERVER, SERVER_ADDRESS, is_ready
-from cluster import Refused, wait_for
+from cluster import Refused
+from harness.waiting import wait_until
 
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[2]
@@ -42,16 +42,8 @@ def run(*command, stdin=""):
 
 
 def until(condition, what, seconds=120):
-    """`wait_for` at a pace that leaves the CPU to the cluster."""
-    def paced():
-        value = None
-        try:
-            value = condition()
-        finally:
-            if not value:
-                time.sleep(0.25)
-        return value
-    return wait_for(paced, seconds, what)
+    """`wait_until` at a pace that leaves the CPU to the cluster."""
+    return wait_until(condition, what, seconds, pause=0.25)
 
 
 def is_running(pid):
@@ -168,7 +160,7 @@ class Testbed:
         pid = self.pid(node, program)
         with contextlib.suppress(ProcessLookupError):
             os.kill(pid, signal.SIGKILL)
-        wait_for(lambda: not Path(f"/proc/{pid}").exists(), 60, f"the end of {program} on {node}")
+        wait_until(lambda: not Path(f"/proc/{pid}").exists(), f"the end of {program} on {node}", 60)
 
     def stop_api_server(self):
         self.stop("n1", "kube-apiserver")
@@ -211,7 +203,7 @@ class Testbed:
         blank = [node for node in nodes if not (self.work / node / "lib").exists()]
         for node in nodes:
             self.spawn(node, "boot", [HERE / "boot", node])
-            wait_for((self.work / node / "pid").read_text, 60, f"the boot of {node}")
+            wait_until((self.work / node / "pid").read_text, f"the boot of {node}", 60)
             self.start(node, "containerd", "--config", self.work / "containerd.toml")
         if "n1" in nodes:
             self.start_control_plane()
@@ -232,7 +224,7 @@ class Testbed:
             group = Path("/sys/fs/cgroup", node)
             run("ip", "link", "delete", node)
             (group / "cgroup.kill").write_text("1")
-            wait_for(lambda group=group: "populated 0" in (group / "cgroup.events").read_text(), 60, f"the end of {node}")
+            wait_until(lambda group=group: "populated 0" in (group / "cgroup.events").read_text(), f"the end of {node}", 60)
             run("find", group, "-depth", "-type", "d", "-delete")
             (self.work / node / "pid").unlink()
         for program in CONTROL_PLANE if outside.IS_OUTSIDE and "n1" in nodes else ():

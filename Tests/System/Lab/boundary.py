@@ -15,9 +15,9 @@ from hosts import (
     HOST_END,
     IPV4,
     apply,
+    comes_true,
     drain,
     ethernet,
-    eventually,
     ipv4,
     mac,
     port,
@@ -56,10 +56,10 @@ def without_loss(place, address, action):
         with open(log) as lines:
             return {int(number) for number in re.findall(r"bytes from.*icmp_seq=(\d+)", lines.read())}
 
-    eventually(10, answered)
+    comes_true(answered, 10)
     action()
     before = len(answered())
-    goes_on = eventually(10, lambda: len(answered()) > before + 50)
+    goes_on = comes_true(lambda: len(answered()) > before + 50, 10)
     ping.terminate()
     ping.wait()
     numbers = answered()
@@ -132,13 +132,13 @@ def upgrade():
     check("apply --wait fails when it locks an old node out", apply(cable("h3", "eth0"), "--wait --wait-seconds 3", must=False).returncode == 1)
     check("that host is locked out", not pings("stranger", "192.0.2.3"))
     restart("h3")
-    check("and comes back with this version", eventually(10, lambda: pings("stranger", "192.0.2.3")))
+    check("and comes back with this version", comes_true(lambda: pings("stranger", "192.0.2.3"), 10))
     selvage("delete bridge home/lan --cascade --wait")
 
 
 def tunnel_sources():
     global tunnel
-    check("a host behind NAT is reached", eventually(10, lambda: pings("far", "10.0.1.12")))
+    check("a host behind NAT is reached", comes_true(lambda: pings("far", "10.0.1.12"), 10))
     if hosts.ENGINE == "kernel":
         check("and loses no ping while the other node restarts", without_loss("far", "10.0.1.12", lambda: restart("h1")))
     hosts.stop("h3", signal.SIGKILL)
@@ -155,8 +155,8 @@ def tunnel_sources():
     hosts.start("h1")
     if hosts.ENGINE == "kernel":
         run("h1", "tc qdisc del dev sel-vxlan clsact", must=False)
-        check("a filter that was removed comes back", eventually(5, lambda: not is_delivered(sent_by("stranger", "192.0.2.66"))))
-    check("a tenant's router leads to the hosts' network", eventually(10, lambda: pings("near", "192.0.2.66")))
+        check("a filter that was removed comes back", comes_true(lambda: not is_delivered(sent_by("stranger", "192.0.2.66")), 5))
+    check("a tenant's router leads to the hosts' network", comes_true(lambda: pings("near", "192.0.2.66"), 10))
     check("a tenant's masqueraded packets don't count", not is_delivered(sent_by_machine("near", 12, mac(1), "10.0.1.12")))
     check("nor those with a host's address", not is_delivered(sent_by_machine("near", 12, mac(1), "192.0.2.2")))
 
@@ -176,7 +176,7 @@ def closed_interfaces():
     check("status lists the interface", "vm is isolated" in status("h1"))
     check("a tenant can't release it", run("h1", f"{hosts.BINARY} release h1 vm {as_tenant}", must=False).returncode == 1)
     run("h1", "tc qdisc del dev vm clsact", must=False)
-    check("it is closed again when its filters are removed", eventually(5, lambda: "removed the filters" in status("h1")) and not reaches_host())
+    check("it is closed again when its filters are removed", comes_true(lambda: "removed the filters" in status("h1"), 5) and not reaches_host())
     hosts.stop("h1", signal.SIGKILL)
     run("h1", "nft flush ruleset", must=False)
     check("it stays closed without a node, and without nftables", not reaches_host())
@@ -184,7 +184,7 @@ def closed_interfaces():
     hosts.start("h1")
     check("the next node closes it again", not reaches_host())
     selvage("bind acme/web/vm h1 vm --wait")
-    check("a new binding works", eventually(5, lambda: pings("vm", "10.0.1.12")))
+    check("a new binding works", comes_true(lambda: pings("vm", "10.0.1.12"), 5))
     check("a bound interface can't be released", "is bound to acme/web/vm" in selvage("release h1 vm", "h2", must=False).stdout)
     selvage("delete port acme/web/vm --wait")
     selvage("release h1 vm", "h2", must=False)
@@ -214,12 +214,12 @@ def vital_interfaces():
     apply(cable("h2", "eth2"))
     check("a spare card is taken", not pings("h1", "203.0.113.2"))
     run("h2", "ip route add default via fe80::1 dev eth2")
-    check("and given back when it gets a default route", eventually(5, lambda: pings("h1", "203.0.113.2")))
+    check("and given back when it gets a default route", comes_true(lambda: pings("h1", "203.0.113.2"), 5))
     check("status says why", "eth2 carries the host's default route" in status("h2"))
     restart("h2")
     check("the stored binding has no effect after a restart", pings("h1", "203.0.113.2"))
     run("h2", "ip -6 route del default")
-    check("it has when the route is gone", eventually(5, lambda: "not bound" not in status("h2")))
+    check("it has when the route is gone", comes_true(lambda: "not bound" not in status("h2"), 5))
     selvage("delete bridge home/lan --cascade --wait")
     selvage("release h2 eth2", must=False)
 
@@ -236,7 +236,7 @@ def removed_host():
     check("a member's packets count", is_delivered(sent_by("h3", "192.0.2.103")))
     selvage("cluster remove h3 --yes")
     for source in ["192.0.2.3", "192.0.2.103"]:
-        check(f"those of a removed one, from {source}, don't", eventually(5, lambda source=source: not is_delivered(sent_by("stranger", source))))
+        check(f"those of a removed one, from {source}, don't", comes_true(lambda source=source: not is_delivered(sent_by("stranger", source)), 5))
     hosts.nodes.pop("h3").kill()
 
 

@@ -15,9 +15,9 @@ import struct
 import subprocess
 import sys
 import tempfile
-import time
 
-sys.path.append(os.path.join(os.path.dirname(os.path.realpath(__file__)), "../Cluster"))
+sys.path += [os.path.join(os.path.dirname(os.path.realpath(__file__)), directory) for directory in ("..", "../Cluster")]
+from harness.waiting import comes_true
 from logs import keep_logs
 
 if os.getpid() != 1:
@@ -66,15 +66,8 @@ def apply(manifest, options="--wait", must=True):
     return selvage(f"apply - {options}", must=must, given=json.dumps(manifest))
 
 
-def eventually(seconds, condition):
-    deadline = time.monotonic() + seconds
-    while not (result := condition()) and time.monotonic() < deadline:
-        time.sleep(0.05)
-    return result
-
-
 def require(seconds, what, condition):
-    if not eventually(seconds, condition):
+    if not comes_true(condition, seconds):
         sys.exit(f"FAILED: waited in vain until {what}\n" + run("lan", f"tail -n 15 {work.name}/*.log").stdout)
 
 

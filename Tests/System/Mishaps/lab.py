@@ -5,21 +5,10 @@ import json
 import os
 import socket
 import subprocess
-import time
 
 
 class Broken(Exception):
     """A rule doesn't hold."""
-
-
-def wait_for(condition, seconds):
-    """Whether the condition came true in time."""
-    deadline = time.monotonic() + seconds
-    while not condition():
-        if time.monotonic() > deadline:
-            return False
-        time.sleep(0.1)
-    return True
 
 
 class Lab:

@@ -9,7 +9,8 @@ import threading
 import time
 from collections import defaultdict, namedtuple
 
-from lab import Broken, wait_for
+from harness.waiting import comes_true
+from lab import Broken
 
 Attempt = namedtuple("Attempt", "began is_good")
 Change = namedtuple("Change", "began ended host name is_done")
@@ -55,7 +56,7 @@ class Clients:
         self.held.clear()
         for place in self.processes:
             self.tell(place, "probe")
-        wait_for(lambda: len(self.held) == len(self.talks), 70)
+        comes_true(lambda: len(self.held) == len(self.talks), 70)
         faults = [f"{talk}: {' '.join(faults)}" for talk in self.talks if (faults := self.held.get(talk, ["no result"]))]
         if faults:
             raise Broken("long connections broke:\n    " + "\n    ".join(faults))
@@ -126,11 +127,11 @@ class Writer:
 
     def wait_for_changes(self, count):
         wanted = len(self.acknowledged()) + count
-        if not wait_for(lambda: len(self.acknowledged()) >= wanted, 30):
+        if not comes_true(lambda: len(self.acknowledged()) >= wanted, 30):
             raise Broken("a healthy cluster takes no changes")
 
     def insist(self, method, path, body):
-        if not wait_for(lambda: self.lab.request(self.hosts[0], method, path, body), 30):
+        if not comes_true(lambda: self.lab.request(self.hosts[0], method, path, body), 30):
             raise Broken(f"a healthy cluster refuses {method} {path}")
 
     def stop(self):

@@ -10,7 +10,8 @@ import tempfile
 import time
 
 import schedule
-from lab import Broken, Lab, wait_for
+from harness.waiting import comes_true
+from lab import Broken, Lab
 from layout import BEYOND, GATEWAYS, WAY_OUT, Layout
 from observers import Clients, Eavesdropper, Reader, RouteLog, Writer
 from rules import Judge
@@ -92,11 +93,11 @@ class Run:
 
     def wait_until_green(self, when):
         since = time.monotonic()
-        if not wait_for(lambda: not self.troubles(since), RECOVERY * self.slowness):
+        if not comes_true(lambda: not self.troubles(since), RECOVERY * self.slowness):
             raise Broken(f"not back {when}:\n    " + "\n    ".join(self.troubles(since)[-12:]))
 
     def wait_for_clone(self, host):
-        if not wait_for(lambda: self.lab.request(f"{host}~clone", "GET", "/v1/node/status"), 20 * self.slowness):
+        if not comes_true(lambda: self.lab.request(f"{host}~clone", "GET", "/v1/node/status"), 20 * self.slowness):
             raise Broken(f"the clone of {host} doesn't start")
 
     def play(self, episode):
@@ -137,7 +138,7 @@ class Run:
             return acknowledged - {bridge["name"].removeprefix("w/") for bridge in bridges["items"]}
 
         for host in self.layout.hosts:
-            if not wait_for(lambda host=host: not missing(host), 10 * self.slowness):
+            if not comes_true(lambda host=host: not missing(host), 10 * self.slowness):
                 raise Broken(f"{host} lacks acknowledged changes: {sorted(missing(host))}")
 
     def logs(self):

@@ -10,7 +10,9 @@ import tempfile
 import threading
 
 import hosts
-from cluster import SLOWNESS, Refused, wait_for
+from cluster import SLOWNESS, Refused
+
+from harness.waiting import wait_until
 
 ROUTER = {4: "192.0.2.254", 6: "2001:db8:2::fe"}
 FAR = {4: "198.51.100.10", 6: "2001:db8:100::10"}
@@ -87,7 +89,7 @@ def ask(*arguments, size=1):
 
 def answers(expected, *arguments, **options):
     """Waits for an answer that begins like this."""
-    return wait_for(lambda: (ask(*arguments, **options) or "").startswith(expected), 15, f"'{expected}' from {arguments[1:]}")
+    return wait_until(lambda: (ask(*arguments, **options) or "").startswith(expected), f"'{expected}' from {arguments[1:]}", 15)
 
 
 class LAN(hosts.Hosts):
@@ -113,7 +115,7 @@ class LAN(hosts.Hosts):
             serve(self.far, "far", 80, kind)
         serve(self.router, "router", 80)
         self.found("n1")
-        wait_for(self.leader, 20, "a leader")
+        wait_until(self.leader, "a leader", 20)
         for number in range(2, count + 1):
             self.join(f"n{number}", "n1")
 
@@ -147,10 +149,10 @@ class LAN(hosts.Hosts):
         return [alarm for alarm in self.get(host, "/v1/node/status")[1]["alarms"] if alarm["kind"] == kind]
 
     def alarm(self, host, kind, words):
-        return wait_for(lambda: next(a for a in self.alarms(host, kind) if words in a["cause"]), 10, f"an alarm: {words}")
+        return wait_until(lambda: next(a for a in self.alarms(host, kind) if words in a["cause"]), f"an alarm: {words}", 10)
 
     def calm(self, host, kind):
-        return wait_for(lambda: not self.alarms(host, kind), 10, f"the end of the alarm {kind}")
+        return wait_until(lambda: not self.alarms(host, kind), f"the end of the alarm {kind}", 10)
 
 
 def play(scene, binary):

@@ -1,4 +1,4 @@
-"""The wait helper for tests."""
+"""Waits for conditions. Deadlines are multiplied by SLOWNESS, which emulated guests set."""
 
 from cluster import wait_for
 
@@ -6,3 +6,12 @@ from cluster import wait_for
 def wait_until(condition, what, seconds=60, pause=0.02):
     """Polls `condition` and returns its first true value. A refused command or connection counts as false."""
     return wait_for(condition, seconds, what, pause)
+
+
+def comes_true(condition, seconds):
+    """Whether `wait_until` succeeds, for scripts that report a failure themselves."""
+    try:
+        wait_until(condition, "the condition", seconds, pause=0.1)
+    except AssertionError:
+        return False
+    return True
