@@ -2,13 +2,12 @@
 
 import json
 import subprocess
-from pathlib import Path
 
 import pytest
+from harness.settings import ROOT
 from pytest import mark
 
 pytestmark = mark.kubernetes
-ROOT = Path(__file__).parents[2]
 CHART = ROOT / "Packaging/helm/selvage"
 
 

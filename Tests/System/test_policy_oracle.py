@@ -1,5 +1,5 @@
 """The policy oracle agrees with the cases that Kubernetes' documentation spells out."""
-from Kubernetes.oracle import Party, allows
+from oracle import Party, allows
 from pytest import mark
 
 WEB = Party("10.0.0.1", "n1", "shop", {"app": "web"}, {})
