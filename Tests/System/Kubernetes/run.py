@@ -1,5 +1,5 @@
 #!/usr/bin/python3 -B
-"""Starts a Kubernetes cluster of three nodes in namespaces, runs tests of this directory on it, and removes it. Needs root.
+"""Starts a Kubernetes cluster of three nodes in namespaces, runs tests of InCluster/ on it, and removes it. Needs root.
 
 With --keep FILE the cluster keeps running, also after a failure, and other shells can use it:
 
@@ -28,7 +28,7 @@ from testbed import HERE, NODES, isolate
 
 def run_pytest(arguments):
     """Without the shared harness, whose fixtures make namespaces of their own."""
-    return subprocess.run([sys.executable, "-B", "-m", "pytest", "--confcutdir=.", "--verbose", "--durations=5", *arguments], cwd=HERE, check=False).returncode
+    return subprocess.run([sys.executable, "-B", "-m", "pytest", "--confcutdir=.", "--verbose", "--durations=5", *arguments], cwd=HERE / "InCluster", check=False).returncode
 
 
 def control(verb, *arguments):
