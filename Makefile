@@ -56,6 +56,7 @@ LONG_SUITES = parity upgrade operation integrations platforms guests fuzz races
 .NOTPARALLEL:
 
 build: setup-build   ## build the binary (CONFIG=debug for a debug one)
+	@[ -e $(BIN) ] || echo 'The first build takes 5 to 10 minutes on two cores. Later builds compile only what has changed.'
 	$(if $(BUILT),@true,$(BUILD) --product selvage)
 
 help:                ## this list
@@ -145,6 +146,8 @@ soak: need-root setup-soak build                ## soak test: an hour of churn t
 	/usr/bin/python3 -B Tests/Bench/soak.py $(BIN) $(MINUTES) $(RESULTS)
 
 tests: setup-build   ## build the binary, the simulator and the unit tests
+	@[ -n '$(BUILT)' ] || [ -e .build/$(CONFIG)/selvagePackageTests.xctest ] || \
+		echo 'The first build of the tests takes 3 to 7 minutes on two cores, in addition to that of the binary.'
 	$(if $(BUILT),@true,$(BUILD) --build-tests)
 
 fuzzer: setup-build  ## build the fuzzer
