@@ -15,8 +15,8 @@ def play(name):
     """Runs each line with a prompt on its server, and blocks without prompts on all. Other lines are output."""
     token = ""
     for language, text in blocks(page(name)):
-        # These need Docker: see Tests/System/Integrations/firstday.py.
-        if language in ("sh", "text"):
+        # Integrations/firstday.py runs the blocks that need Docker, and Docs/test_docs.py the README's lab.
+        if language in ("sh", "text", "console"):
             continue
         if language:
             for server in servers.values():
@@ -30,8 +30,6 @@ def play(name):
             with ThreadPoolExecutor() as pool:
                 list(pool.map(lambda server: server.run("rm -f /var/lib/man-db/auto-update; " + everywhere.replace("sudo ", "")), servers.values()))
         for host, line in lines:
-            if "until Ctrl-C" in line:
-                line = f"exec 3< <(exec {line}\n); read -r _ <&3; kill -INT $!; wait $!"
             output = servers[host or "n1"].run(line.replace("TOKEN", token))
             token = output if "cluster token" in line else token
         check(f"{name}: {text.splitlines()[0].split('#')[0].strip()} ...")

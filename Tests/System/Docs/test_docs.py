@@ -1,6 +1,6 @@
-"""The manual: its links, its examples, the generated CLI reference, and the tutorials that run in a lab.
+"""The manual: its links, its examples, the generated CLI reference, and the README and tutorials in a lab.
 
-Cluster/manual.py runs the README and the first-cluster tutorial, which need hosts with systemd.
+Cluster/manual.py runs the README's installation and the first-cluster tutorial, which need hosts with systemd.
 """
 
 import json
@@ -115,20 +115,39 @@ def run_step(shell, command, shown, work):
     return missing and f"the output lacks: {missing}"
 
 
-@mark.needs("root", "curl", "ping", "/usr/sbin/bird", "/sbin/tc")
-@mark.parametrize("page", LAB_TUTORIALS, ids=lambda page: page.stem)
-def test_tutorial(page, shell, work):
+def follow(page, shell, work, skipped=()):
     """Saves each `<!-- file: NAME -->` block, runs each console block, and compares the output.
 
     Below `<!-- retry -->`, where the text tells the reader to wait, a command is repeated until its output matches.
     """
-    command = ""
+    command, exports = "", ""
     for block in markdown.code_blocks(page):
         if block.directive.startswith("file: "):
             (work / block.directive.removeprefix("file: ")).write_text(block.text)
         for command, shown in markdown.transcript(block.text) if block.language == "console" else []:
+            if command.startswith(skipped):
+                continue
             deadline = time.monotonic() + (RETRY_SECONDS if block.directive == "retry" else 0)
-            while problem := run_step(shell, command, shown, work):
+            while problem := run_step(shell, exports + command, shown, work):
                 assert time.monotonic() < deadline, f"{command}: {problem}"
                 time.sleep(0.5)
+            if command.startswith("export "):
+                exports += command + "\n"
     assert command.startswith("selvage lab down"), "a tutorial must clean up"
+
+
+@mark.needs("root", "curl", "ping", "/usr/sbin/bird", "/sbin/tc")
+@mark.parametrize("page", LAB_TUTORIALS, ids=lambda page: page.stem)
+def test_tutorial(page, shell, work):
+    follow(page, shell, work)
+
+
+@mark.needs("root", "make")
+def test_readme(shell, work):
+    """In a checkout that has been built, and without `selvage` in the PATH."""
+    for name in "Makefile", ".ci", "cluster-examples":
+        (work / name).symlink_to(ROOT / name)
+    (work / ".build/release").mkdir(parents=True)
+    (work / ".build/release/selvage").symlink_to(BINARY)
+    *enter, bash, option = shell
+    follow(ROOT / "README.md", [*enter, "PATH=/usr/sbin:/usr/bin:/sbin:/bin", "BUILT=1", bash, option], work, skipped=("make test",))
