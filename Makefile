@@ -25,6 +25,7 @@ ARGS ?=
 DEPTH ?=
 JOBS ?= auto
 RERUN ?=
+SHARD ?=
 DATAPATH ?=
 # DATAPATH=kernel runs a suite or a lab in a guest with a complete kernel. The guest is slow, so SLOWNESS multiplies timeouts.
 ifeq ($(DATAPATH),kernel)
@@ -45,7 +46,7 @@ RESULTS = .build/test-results/$@$(if $(GUEST),-kernel)
 SELECTION = $(if $(filter unit races,$@),,$(if $(ONLY),-k '$(ONLY)'))
 PYTEST = SELVAGE=$(BIN) SELVAGE_BUILD=.build/$(CONFIG) SELVAGE_RESULTS=$(RESULTS) SELVAGE_DEPTH=$(DEPTH) \
 	$(GUEST) .ci/pytest Tests --verbose --numprocesses=$(JOBS) --dist=loadgroup --durations=10 \
-	--junitxml=$(RESULTS)/junit$(RERUN:%=-%).xml $(RERUN:%=--rerun=%) $(SELECTION) $(ARGS)
+	--junitxml=$(RESULTS)/junit$(RERUN:%=-%).xml $(RERUN:%=--rerun=%) $(SHARD:%=--shard=%) $(SELECTION) $(ARGS)
 # Each suite is the pytest marker of the same name.
 SUITES = lint unit sim compatibility cluster hosts examples docs console encryption mishaps package floors kernel kubernetes harness
 LONG_SUITES = parity upgrade operation integrations platforms guests fuzz races

@@ -1,4 +1,4 @@
-"""Loads the harness in System/harness. CONTRIBUTING.md explains how to run and add tests."""
+"""Loads the harness in System/harness. README.md explains how to add a test."""
 
 import pytest
 
@@ -8,5 +8,6 @@ pytest_plugins = [
     "harness.fixtures",
     "harness.progress",
     "harness.scheduling",
+    "harness.sharding",
     "harness.skips",
 ]

@@ -43,10 +43,10 @@ jobs:
       matrix:
         include:
           - { name: quick, target: test }
-          - { name: labs, target: test-system, only: examples }
-          - { name: kernel, target: test-system, only: kernel }
-          - { name: kubernetes, target: kubernetes }
-          - { name: system, target: test-system, only: not examples and not kernel and not kubernetes }
+          - { name: system-1, target: test-system, shard: 1/4 }
+          - { name: system-2, target: test-system, shard: 2/4 }
+          - { name: system-3, target: test-system, shard: 3/4 }
+          - { name: system-4, target: test-system, shard: 4/4 }
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     container:
@@ -67,12 +67,12 @@ jobs:
           path: .build/pypi
           key: pypi-${{ matrix.name }}-${{ hashFiles('.ci/lint-scripts', 'Tests/System/Console/run') }}
       - run: git config --global --add safe.directory "$PWD" && tar -xf binaries.tar && rm binaries.tar
-      - if: matrix.name == 'kubernetes'
+      - if: matrix.target == 'test-system'
         uses: mamba-org/setup-micromamba@v2
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
-      - run: make BUILT=1 ${{ matrix.target }} ONLY='${{ matrix.only }}'
+      - run: make BUILT=1 ${{ matrix.target }} SHARD=${{ matrix.shard }}
       - name: Upload JUnit reports, and the logs of failed tests
         if: always()
         uses: actions/upload-artifact@v4

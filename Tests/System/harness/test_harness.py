@@ -159,6 +159,19 @@ def test_run_resumes_and_repeats_failures(inner):
     inner.expect(0, "4 deselected", "--rerun=unfinished")
 
 
+def test_shards_run_each_test_once(inner):
+    inner.module("""
+        @pytest.mark.parametrize("number", range(5))
+        def test_count(number):
+            with open("ran", "a") as file:
+                file.write(str(number))""")
+    for shard, result in ("1/3", "2 passed"), ("2/3", "2 passed"), ("3/3", "1 passed"):
+        inner.expect(0, result, f"--shard={shard}", "-n", "2")
+    assert sorted((inner.work / "ran").read_text()) == list("01234")
+    inner.expect(0, "5 deselected", "--shard=6/6")
+    inner.expect(pytest.ExitCode.USAGE_ERROR, "", "--shard=4/3")
+
+
 @pytest.mark.parametrize("marker", ["alone", "exclusive('port')"], ids=["alone", "exclusive"])
 def test_marked_tests_never_overlap(inner, marker):
     inner.module(f"""
