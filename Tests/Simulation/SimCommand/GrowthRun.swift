@@ -11,7 +11,7 @@ import TestSupport
 import Topology
 import Wire
 
-/// Validates, compiles, analyzes and simulates one grown topology, for `Tests/System/test_growth.py`.
+/// Validates, compiles, analyzes and simulates one grown topology, for `Tests/System/Floors/test_growth.py`.
 struct GrowthRun: ParsableArguments {
     @Option(help: "Grow the objects of this manifest instead. Without --case, list the cases.") var grow: String?
     @Option(name: .customLong("case"), help: "With --grow: what to grow.") var name: String?

@@ -1,4 +1,4 @@
-"""Selvage as the network of a real Kubernetes cluster. The tests are in Kubernetes/, and `run.py --help` tells how to work on one."""
+"""Selvage as the network of a real Kubernetes cluster. The tests are in InCluster/, and `run.py --help` tells how to work on one."""
 
 import json
 

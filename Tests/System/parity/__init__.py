@@ -1,1 +1,1 @@
-"""Sends the same traffic through Selvage and through plain Linux. test_parity.py has the tests."""
+"""Sends the same traffic through Selvage and through plain Linux. Connections/test_parity.py has the tests."""

@@ -1,4 +1,4 @@
-"""The tests of this directory need the cluster that run.py starts. ../test_kubernetes.py calls that."""
+"""The tests of this directory need the cluster that ../run.py starts. ../test_real_cluster.py calls that."""
 import os
 
 import pytest

@@ -1,4 +1,4 @@
-"""Every kind of client, Service and endpoint. ../test_kubernetes.py compares the results of Selvage and kube-proxy."""
+"""Every kind of client, Service and endpoint. ../test_real_cluster.py compares the results of Selvage and kube-proxy."""
 import errno
 import ipaddress
 import itertools

@@ -1,4 +1,4 @@
-"""NetworkPolicy over time, and against pods that try to evade it. scenes_random.py covers what policies mean."""
+"""NetworkPolicy over time, and against pods that try to evade it. test_random_policies.py covers what policies mean."""
 import contextlib
 import select
 import socket
