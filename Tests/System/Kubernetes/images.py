@@ -2,8 +2,10 @@
 import hashlib
 import io
 import json
+import platform
 import re
 import tarfile
+import tempfile
 from pathlib import Path
 
 from testbed import run
@@ -48,3 +50,15 @@ def with_binary(image, binary, target):
         add_file(archive, manifest["Layers"][-1], layer.getvalue())
 
     return copy_image(image, target, add_layer)
+
+
+def with_other_architecture(image, target):
+    """An OCI archive that claims to be for another CPU, and can't start on any."""
+    with tempfile.TemporaryDirectory() as layout:
+        run("tar", "-xf", image, "-C", layout)
+        name = f"{layout}:{run('umoci', 'list', '--layout', layout)}"
+        other = "amd64" if platform.machine() == "aarch64" else "arm64"
+        run("umoci", "config", "--image", name, "--architecture", other)
+        run("umoci", "insert", "--image", name, "--whiteout", "/usr/bin/selvage")
+        run("tar", "-cf", target, "-C", layout, "oci-layout", "index.json", "blobs")
+    return target

@@ -2,11 +2,12 @@
 import json
 import os
 import shutil
+import urllib.request
 from pathlib import Path
 
 from api import SERVER, path
 from cluster import CRASHES, Cluster
-from images import with_binary, with_variable
+from images import with_binary, with_other_architecture, with_variable
 from testbed import (
     NODES,
     POD_NETWORKS,
@@ -21,6 +22,8 @@ from testbed import (
 
 CHART = ROOT / "Packaging/helm/selvage"
 IMAGE = ROOT / ".build/image/selvage.tar"
+# On the loopback interface of the nodes' router.
+REGISTRY = "198.51.100.2:5000"
 SOCKET = "/run/selvage/selvage.sock"
 # Set in a guest, whose single CPU stalls nodes for longer than tunnel BFD would wait.
 BFD_INTERVAL = "SELVAGE_PROBE_MILLISECONDS"
@@ -157,6 +160,37 @@ class Release(Helm):
         self.helm_install(*values, chart=self.work / "Packaging/helm/selvage")
 
 
+class Published(Helm):
+    """The chart and the image as the release workflow publishes them. Helm and the nodes pull both from a registry."""
+    mode = "published"
+
+    def __init__(self):
+        super().__init__()
+        # For Helm, podman and containerd. The registry has the certificate of the API server.
+        os.environ["SSL_CERT_FILE"] = str(self.work / "crt")
+
+    def install(self, binary, image=IMAGE, values=()):
+        self.copy_binary(binary)
+        version = run(binary, "--version")
+        self.start_registry()
+        # Hides this computer's own images from podman.
+        run("mount", "--mkdir", "-t", "tmpfs", "none", "/var/lib/containers")
+        archives = with_other_architecture(image, self.work / "other.oci"), image
+        # Twice, as when a release job is repeated.
+        for _ in range(2):
+            run("env", "STORAGE_DRIVER=vfs", ROOT / "Packaging/push-release", f"{REGISTRY}/owner", version, *archives)
+        self.helm_install(*values, chart=f"oci://{REGISTRY}/owner/charts/selvage")
+
+    def start_registry(self):
+        run("ip", "address", "add", REGISTRY.partition(":")[0], "dev", "lo")
+        configuration = self.work / "registry.yaml"
+        configuration.write_text(json.dumps({
+            "version": "0.1", "storage": {"filesystem": {"rootdirectory": f"{self.work}/registry"}},
+            "http": {"addr": REGISTRY, "tls": {"certificate": f"{self.work}/crt", "key": f"{self.work}/key"}}}))
+        self.spawn("n1", "registry", ["docker-registry", "serve", configuration])
+        until(lambda: urllib.request.urlopen(f"https://{REGISTRY}/v2/"), "the start of the registry")
+
+
 class Tenant(WithSelvage):
     """An existing Selvage cluster that serves Kubernetes as one tenant, with the least RBAC rights."""
     mode, tenant = "tenant", "k8s"
@@ -226,7 +260,7 @@ class Tenant(WithSelvage):
             assert is_running(self.pid(node, "selvage")), f"Selvage on {node} has exited"
 
 
-MODES = {kind.mode: kind for kind in (Peer, Helm, Release, Tenant)}
+MODES = {kind.mode: kind for kind in (Peer, Helm, Release, Published, Tenant)}
 
 
 def running_testbed():

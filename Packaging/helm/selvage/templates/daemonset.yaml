@@ -1,5 +1,5 @@
 {{- /* After an upgrade with --reuse-values, values that the previous chart lacked have no default. */ -}}
-{{- $repository := get (.Chart.Annotations | default dict) "selvage/image" | default "localhost/selvage" -}}
+{{- $repository := index (.Chart.Annotations | default dict) "selvage/image" | default "localhost/selvage" -}}
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:
