@@ -27,8 +27,10 @@ jobs:
           key: build-6.3.1-${{ hashFiles('Package.swift') }}
       - run: make tests
       - run: make BUILT=1 dist image
-      # An archive keeps the files' modes.
-      - run: tar -chf binaries.tar .build/release/selvage .build/release/selvage-sim .build/release/selvagePackageTests.xctest .build/image/selvage.tar
+      # An archive keeps the files' modes. The test of the release files reads the dependencies' versions and licenses.
+      - run: >-
+          tar -chf binaries.tar --exclude=.git .build/release/selvage .build/release/selvage-sim .build/release/selvagePackageTests.xctest
+          .build/static .build/image/selvage.tar Package.resolved .build/checkouts
       - uses: actions/upload-artifact@v4
         with:
           name: binaries

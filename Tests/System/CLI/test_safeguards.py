@@ -106,7 +106,6 @@ def test_changes_without_effect_warn(shop):
     assert "skipped manifests/b.yaml.txt" in shop("diff manifests")
 
 
-@pytest.mark.long
 def test_previews_are_true(shop):
     assert "opens" not in shop("remove router gw publish to=box --dry-run")
     assert "as any free address" not in shop("add security-group web in protocol=udp port=53 --dry-run")
@@ -144,7 +143,6 @@ def test_block_lists_load_as_they_are_published(shop):
     assert "cannot be read" in shop("set port vm userData=@missing", 1)
 
 
-@pytest.mark.long
 def test_oversized_files_are_refused_by_their_header_or_size(shop):
     with (shop.work / "zeros").open("wb") as file:
         file.truncate(3 << 30)
@@ -152,7 +150,6 @@ def test_oversized_files_are_refused_by_their_header_or_size(shop):
     assert "too large for a certificate" in shop("cluster certs delete zeros", 1)
 
 
-@pytest.mark.long
 def test_credentials_have_one_grammar(shop):
     shop("cluster token create")
     [token] = [token for token in json.loads(shop("cluster token list --json")) if not token.get("usedBy")]
@@ -166,7 +163,6 @@ def test_credentials_have_one_grammar(shop):
         assert json.loads(shop("cluster keys list --json"))[0].get("days") == days
 
 
-@pytest.mark.long
 def test_commands_are_even(shop):
     shop("create vip shop/pub router=gw address=10.0.9.1 port=80 pool=www")
     assert "10.0.9.1" in shop("get vip shop/pub")

@@ -10,7 +10,7 @@ from harness.lan import FAR, answers, ask, connect, say, serve
 from harness.shop import TCP, UDP, VM, subnets
 from pytest import mark
 
-pytestmark = [mark.cluster, mark.long]
+pytestmark = mark.cluster
 PORTS = 22, 53, 80, 5432, 8080
 
 

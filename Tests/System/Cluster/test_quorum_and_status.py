@@ -11,7 +11,7 @@ from harness.shop import TCP, VM, address, subnets, tenant
 from harness.waiting import wait_until
 from pytest import mark
 
-pytestmark = [mark.cluster, mark.long]
+pytestmark = mark.cluster
 
 
 def problems(lan, host):

@@ -73,7 +73,6 @@ def test_if_needed_accepts_only_the_same_node(cluster):
     assert "doesn't belong to this cluster" in join(cluster, token, "n3", status=1)
 
 
-@mark.long
 def test_join_retries_until_the_cluster_is_back(cluster, work):
     cluster.up()
     token = cluster.ask("n1", "cluster", "token")
@@ -131,7 +130,6 @@ def test_a_cluster_is_recovered_from_an_automatic_snapshot(cluster, work):
     assert b"n1, n2" in subprocess.check_output([cluster.binary, "cluster", "snapshot", "inspect", "-"], input=piped)
 
 
-@mark.long
 def test_a_failed_snapshot_raises_an_alarm_until_one_succeeds(cluster, work):
     def has_alarm():
         return "daily snapshot" in cluster.ask("n1", "status", "--json")

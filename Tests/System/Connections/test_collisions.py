@@ -14,9 +14,9 @@ from cluster import SLOWNESS
 from harness.lan import answers, host_address, say, sh, socket_at
 from harness.shop import TCP, UDP, VIP, VM, both, tenant
 from harness.waiting import wait_until
-from pytest import mark
+from pytest import mark, param
 
-pytestmark = [mark.cluster, mark.long, mark.alone]
+pytestmark = [mark.cluster, mark.alone]
 SECOND_VIP = "10.9.0.2"
 TCP_REPAIR = 19
 
@@ -92,8 +92,8 @@ def move_client(site):
 
 
 @mark.parametrize(("frontends", "event"), [
-    ("vips", nothing), ("published", nothing), ("vips", log_first_vip), ("vips", capture), ("published", restart_server),
-    ("published", move_server), ("vips", restart_client), ("vips", move_client),
+    ("vips", nothing), ("published", nothing), ("vips", log_first_vip), param("vips", capture, marks=mark.long),
+    ("published", restart_server), ("published", move_server), ("vips", restart_client), ("vips", move_client),
 ])
 def test_idle_connections_survive_collisions(site, frontends, event):
     """An event yields while the idle connections open. Over half of their source ports are then used again."""
@@ -159,7 +159,7 @@ def restore_milliseconds(lan, host):
     return int(found[1]) if found else 0
 
 
-@mark.parametrize("count", [100, 20_000])
+@mark.parametrize("count", [100, param(20_000, marks=mark.long)])
 def test_a_migration_keeps_all_connections(site, count):
     """Prints how long the barrier holds the port, and the longest pause of a busy connection, which includes moving the interface."""
     kept = []

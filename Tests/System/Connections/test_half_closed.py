@@ -8,9 +8,9 @@ from harness.server_pool import PORT, ServerPool
 from harness.shop import TCP, VIP, VM, both, tenant
 from harness.waiting import wait_until
 from parity import sockets
-from pytest import fixture, mark
+from pytest import fixture, mark, param
 
-pytestmark = [mark.cluster, mark.long]
+pytestmark = mark.cluster
 FIN_WAIT2 = 5
 
 
@@ -46,7 +46,7 @@ def server_migration(site):
         answers(server.name, site.client, server.addresses[4], 8080)
 
 
-@mark.parametrize("event", [silence, client_migration, server_migration])
+@mark.parametrize("event", [param(silence, marks=mark.long), client_migration, server_migration])
 def test_a_half_closed_connection_survives_a_retransmitted_fin(site, event):
     ordinary, lossy = site.connect(VIP[4], TCP), site.connect(VIP[4], TCP)
     ordinary.client.shutdown(socket.SHUT_WR)

@@ -13,6 +13,13 @@ def test_all_scenes():
 
 
 @mark.console
+@mark.alone
+@mark.needs("namespaces", "chromium")
+def test_editing_and_the_service_map():
+    run(SYSTEM / "Console/run", "forms", BINARY, "editing", "maintenance", "service_map")
+
+
+@mark.console
 @mark.long
 @mark.alone
 @mark.needs("namespaces", "chromium")

@@ -155,7 +155,6 @@ def test_ecmp_between_hosts_needs_no_upcalls(lan):
     assert any(is_fast() for _ in range(20))
 
 
-@mark.long
 def test_a_workload_cannot_send_as_the_vip(lan):
     """Replies from a VIP bypass the host's egress policy."""
     site = Site(lan, ON_LAN, ["n3"])
@@ -189,7 +188,6 @@ def test_a_firewall_that_admits_only_dnat_keeps_the_service(lan):
     assert "without NAT" in lan.ask("n1", "trace", "outside", f"tcp to {ON_LAN[4]}:{PORT}")
 
 
-@mark.long
 def test_bgp_sessions_survive_a_restart_but_not_a_stop(lan):
     site = Site(lan, ROUTED)
     peer = Path(lan.directory, "peer")

@@ -242,7 +242,6 @@ def fake_systemd(lan):
     return state, restart
 
 
-@mark.long
 def test_a_system_shutdown_hands_vips_over_but_a_restart_keeps_them(lan):
     lan.build(3)
     state, restart_under_systemd = fake_systemd(lan)

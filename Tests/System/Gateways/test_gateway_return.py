@@ -10,7 +10,7 @@ from harness.shop import UDP
 from harness.waiting import wait_until
 from pytest import mark, param
 
-pytestmark = [mark.cluster, mark.long, mark.needs("bird")]
+pytestmark = [mark.cluster, mark.needs("bird")]
 
 
 class Requests:
@@ -58,9 +58,9 @@ def site(lan):
 
 
 @mark.parametrize(("paths", "change"), [
-    param(["uplink", "uplink SNAT"], None, id="same-macs"),
-    param(["uplink", "uplink SNAT"], "new MACs", id="new-macs"),
-    param(["uplink", "uplink SNAT"], "late NIC", id="late-nic"),
+    param(["uplink", "uplink SNAT"], None, id="same-macs", marks=mark.alone),
+    param(["uplink", "uplink SNAT"], "new MACs", id="new-macs", marks=mark.long),
+    param(["uplink", "uplink SNAT"], "late NIC", id="late-nic", marks=mark.long),
 ])
 def test_uplinks_lose_no_request(site, paths, change):
     requests = Requests(site, *paths)
@@ -76,6 +76,7 @@ def test_uplinks_lose_no_request(site, paths, change):
     requests.check()
 
 
+@mark.long
 @mark.parametrize("has_new_mac", [param(False, id="same-macs"), param(True, id="new-macs")])
 def test_a_shared_nic_loses_no_request_while_it_stands_by(site, has_new_mac):
     requests, before = Requests(site, "shared NIC"), len(site.lan.log("n1"))

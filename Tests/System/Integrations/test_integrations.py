@@ -7,7 +7,7 @@ from pytest import mark
 
 # The scripts share the Debian installations in .build/roots, which they create on first use.
 pytestmark = [mark.alone, mark.needs("root", "systemd-nspawn", "mmdebstrap")]
-PROGRAMS = ["podman", "cri", "docker", "compose", "libvirt", "lxd", "hypervisors", "openstack", "instances", "terraform", "together", "firstday", "reboot", "outage"]
+PROGRAMS = ["podman", "cri", "docker", "libvirt", "lxd", "hypervisors", "openstack", "instances", "terraform", "together", "firstday", "reboot", "outage"]
 
 
 @mark.package
@@ -24,8 +24,7 @@ def test_lintian(work):
 
 
 @mark.integrations
-@mark.long
-@scripts(*(case(f"Integrations/{name}.py") for name in PROGRAMS), case("Integrations/unattended.py"))
+@scripts(case("Integrations/compose.py"), *(case(f"Integrations/{name}.py", marks=[mark.long]) for name in [*PROGRAMS, "unattended"]))
 def test_with(script):
     script.run()
 

@@ -3,7 +3,7 @@
 from harness.guest import guest_settings
 from harness.processes import run
 from harness.scripts import case, scripts
-from harness.settings import BINARY, SEED, SYSTEM, UNIT_TESTS, by_depth
+from harness.settings import BINARY, ROOT, SEED, SYSTEM, UNIT_TESTS, by_depth
 from pytest import mark
 
 pytestmark = [mark.kernel, mark.heavy, mark.needs("root", "linux.uml"), mark.timeout(900, func_only=True)]
@@ -31,6 +31,10 @@ def test_datapath(script):
 
 def test_conformance():
     run(*UML, UNIT_TESTS, "--testing-library", "swift-testing", "--filter", "ConformanceTests", SELVAGE_ENGINE="kernel")
+
+
+def test_upcall_backlog(logs):
+    run(*UML, ROOT / ".ci/pytest", SYSTEM / "Connections/test_upcall_backlog.py", DATAPATH="kernel", SELVAGE_RESULTS=logs, SLOWNESS=2)
 
 
 @scripts(case("Encryption/encryption.py", "unable"))

@@ -12,7 +12,7 @@ from probes import BLOCKED, ask, expect, probes
 from pytest import mark
 from workloads import INTERNET, both_protocols
 
-pytestmark = [mark.kubernetes, mark.long, mark.heavy, mark.needs("openssl", "nft")]
+pytestmark = [mark.kubernetes, mark.heavy, mark.needs("openssl", "nft")]
 
 
 @pytest.fixture
@@ -26,6 +26,7 @@ def block_api_server(place, address=ROUTER[4]):
     sh(place, f"nft 'table ip cut {{ chain o {{ type filter hook output priority 0; ip daddr {address} tcp dport {PORT} drop; }}; }}'")
 
 
+@mark.long
 def test_a_leader_without_the_api_server_hands_over(k):
     k.pod("a")
     leader = k.lan.leader()
@@ -34,6 +35,7 @@ def test_a_leader_without_the_api_server_hands_over(k):
     k.pod("b", node="n2")
 
 
+@mark.long
 def test_the_leader_stays_while_no_voter_reaches_the_api_server(k):
     k.pod("a")
     leader = k.lan.leader()
@@ -54,11 +56,13 @@ def test_the_client_falls_back_to_the_other_api_servers(k):
     k.pod("a")
 
 
+@mark.long
 def test_the_kubeconfig_may_name_an_intermediate_ca(lan):
     with MockCluster(lan, 1, has_intermediate_ca=True) as k:
         assert k.pod("a").addresses
 
 
+@mark.long
 def test_pods_start_after_etcd_was_restored(k):
     k.pod("a")
     backup = copy.deepcopy((k.api.objects, k.api.history))
@@ -71,6 +75,7 @@ def test_pods_start_after_etcd_was_restored(k):
     wait_until(lambda: "lost-19.lost-19" not in k.objects("ports"), "the removal of the lost pods")
 
 
+@mark.long
 def test_a_runtime_without_pod_uids_and_garbage_collection(k):
     a, b = k.pod("a", sends_uid=False), k.pod("b")
     expect("the pod works", probes([a], [b], 80, [b]))
@@ -79,6 +84,7 @@ def test_a_runtime_without_pod_uids_and_garbage_collection(k):
         "a.default": False, "b.default": True}
 
 
+@mark.long
 def test_a_node_binds_only_its_own_pods(k):
     k.schedule("a", node="n2")
     port = wait_until(lambda: k.objects("ports").get("a.default"), "the pod's port")
@@ -112,6 +118,7 @@ def test_services_share_a_pinned_address(k):
     assert f"default/{git.name} has its tcp port 22" in k.warning(late.name)
 
 
+@mark.long
 @mark.parametrize("change", [{"spec": {"unschedulable": True}}, {"labels": {"node.kubernetes.io/exclude-from-external-load-balancers": ""}}],
                   ids=["cordon", "label"])
 def test_a_vip_leaves_a_node_that_is_to_be_drained(k, change):
@@ -144,6 +151,7 @@ def test_bandwidth_annotations(k):
     assert "kubernetes.io/ingress-bandwidth is ignored" in k.warning("a")
 
 
+@mark.long
 def test_the_tunnel_port_changes(k):
     a, b = k.pod("a"), k.pod("b", node="n2")
     k.servers.add(INTERNET, 8472)

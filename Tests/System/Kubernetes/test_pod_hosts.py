@@ -9,7 +9,7 @@ from probes import BLOCKED, Place, ask, by_family, expect, probes
 from pytest import mark
 from workloads import INTERNET, at, both_protocols
 
-pytestmark = [mark.kubernetes, mark.long, mark.heavy, mark.needs("openssl", "nft")]
+pytestmark = [mark.kubernetes, mark.heavy, mark.needs("openssl", "nft")]
 HOST_PORT = {"portMappings": both_protocols(hostPort=8080, containerPort=80)}
 BOTH_MODES = mark.parametrize("k", [{}, {"dedicatedHosts": False}], ids=["dedicated", "tenant"], indirect=True)
 
@@ -61,6 +61,7 @@ def test_pods_reach_every_address_of_their_node_without_nat(k):
     expect("and for an isolated pod", batch + probes([a], [n1], 81, BLOCKED), times=2)
 
 
+@mark.long
 def test_a_local_cluster_ip_keeps_the_nodes_route_to_services(k):
     a = k.pod("a")
     service = k.service([a])
@@ -71,6 +72,7 @@ def test_a_local_cluster_ip_keeps_the_nodes_route_to_services(k):
     assert "overlaps" not in k.lan.ask("n1", "status")
 
 
+@mark.long
 def test_kinds_resolver_behind_dnat(k):
     a = k.pod("a")
     resolver = Place("resolver", k.node("n1").netns, {4: "127.0.0.11"})
@@ -94,6 +96,7 @@ def test_tunnels_and_metadata_stay_blocked(k):
     assert "a metadata service" in trace(k, "pod:default/a", METADATA, "tcp", 80)
 
 
+@mark.long
 def test_a_pod_keeps_its_identity_at_its_nodes_ports(k):
     a, b, c, remote = k.pod("a", **HOST_PORT), k.pod("b"), k.pod("c"), k.pod("remote", node="n2")
     n1, own, other = k.node("n1"), k.service([a], type="NodePort"), k.service([remote], type="NodePort", externalTrafficPolicy="Local")
@@ -114,6 +117,7 @@ def test_a_pod_keeps_its_identity_at_its_nodes_ports(k):
            to_a([INTERNET], [a]) + to_a([b, remote, n1], BLOCKED) + probes([b], [attachment], own.node_port, BLOCKED))
 
 
+@mark.long
 @BOTH_MODES
 def test_trace_follows_a_published_port(k):
     a, b = k.pod("a", **HOST_PORT), k.pod("b")
@@ -130,6 +134,7 @@ def test_trace_follows_a_published_port(k):
         assert "isolated by networkpolicy:default/a" in trace(k, *question)
 
 
+@mark.long
 def test_nodes_pass_source_ranges_and_policies_by_their_address(k):
     a = k.pod("a")
     k.servers.add(INTERNET, 80)
@@ -143,6 +148,7 @@ def test_nodes_pass_source_ranges_and_policies_by_their_address(k):
     expect("a policy for the nodes admits them", batch + probes([INTERNET], [k.balancer(local)], 8000, BLOCKED))
 
 
+@mark.long
 def test_host_network_endpoints_see_their_clients(k):
     a, n1 = k.pod("a"), k.node("n1")
     k.servers.add(n1, 80)
@@ -154,6 +160,7 @@ def test_host_network_endpoints_see_their_clients(k):
     expect("and get large datagrams", probes([INTERNET, a, n1], [front], 8000, [n1], protocols=["UDP"], size=4000))
 
 
+@mark.long
 @BOTH_MODES
 def test_another_programs_dnat_is_judged_by_the_client(k):
     """CRI-O writes such rules for hostPorts."""
@@ -170,6 +177,7 @@ def test_another_programs_dnat_is_judged_by_the_client(k):
            probes([n1], [a], 80, [a]) + probes([INTERNET, b, remote], [n1], 8088, BLOCKED) + probes([INTERNET], [n1], 8089, BLOCKED))
 
 
+@mark.long
 def test_istios_probes(k):
     a, n1 = k.pod("a"), k.node("n1")
     probe = Place("probe", n1.netns, {4: "169.254.7.127", 6: "fd16:9254:7127:1337:ffff:ffff:ffff:ffff"})
@@ -203,11 +211,13 @@ def test_routed_networks_reach_pods_and_cluster_ips(k):
     expect("policies see the client", batch(INTERNET, False))
 
 
+@mark.long
 def test_the_node_gets_kube_proxys_timeouts(k):
     k.pod("a")
     assert sh(k.lan.places["n1"], "sysctl -n net.netfilter.nf_conntrack_tcp_timeout_close_wait").strip() == "3600"
 
 
+@mark.long
 def test_node_ports_work_with_rp_filter_and_no_default_route(k):
     a, n1 = k.pod("a"), k.node("n1")
     service = k.service([a], type="NodePort")
@@ -229,6 +239,7 @@ def test_host_ports_beside_the_hosts_sockets(k):
     expect("the pod gets the port, except at systemd-resolved's address", probes([INTERNET, n1], [n1], 53, [a]) + probes([n1], [resolved], 53, [resolved]))
 
 
+@mark.long
 def test_a_second_interface_by_macvlan(k):
     a, b = k.pod("a"), k.pod("b", node="n2")
     sh(k.lan.places["n1"], f"ip link add net1 link eth0 netns {k.lan.places['a'].process.pid} type macvlan mode bridge")
@@ -240,6 +251,7 @@ def test_a_second_interface_by_macvlan(k):
            + probes([a], [k.service([b])], 8000, [b], keeps_address=True) + probes([k.node("n1")], [a], 80, [a]))
 
 
+@mark.long
 @mark.parametrize("k", [{"dedicatedHosts": False}], indirect=True)
 def test_open_connections_survive_when_hosts_become_dedicated(k):
     """The chart makes this change when an upgrade from 0.5.0 is finished."""

@@ -1,5 +1,6 @@
 """The static binary and what is made of it, on systems other than the one that built it."""
 
+import os
 import re
 import shutil
 import subprocess
@@ -11,13 +12,16 @@ from harness.scripts import Script, case, released_binary, scripts
 from harness.settings import BINARY, BUILD, EXAMPLES, ROOT
 from pytest import fixture, mark, param
 
-pytestmark = [mark.platforms, mark.long, mark.needs("root", "swiftc")]
+pytestmark = [mark.platforms, mark.needs("root", "swiftc")]
 OPENRC = Script("Integrations/openrc.sh")
 ARM64 = Script("Guests/arm64.sh")
 
 
 @fixture(scope="module")
 def static(tmp_path_factory):
+    # CI has linked the binary for the image, and its test jobs have no object files.
+    if os.environ.get("BUILT") and (linked := ROOT / ".build/static/selvage").exists():
+        return linked
     binary = tmp_path_factory.mktemp("static") / "selvage"
     subprocess.run([ROOT / "Packaging/link-static", BUILD, binary], check=True)
     return binary
@@ -43,7 +47,8 @@ def add_programs(root, *programs):
         shutil.copy(file, copy)
 
 
-@mark.parametrize("example", [param(file, id=file.stem) for file in sorted(EXAMPLES.glob("*.yaml"))])
+@mark.parametrize("example", [
+    param(file, id=file.stem, marks=[mark.long] * (file.stem != "hello")) for file in sorted(EXAMPLES.glob("*.yaml"))])
 def test_example_in_a_bare_root(static, work, example):
     if re.search(r"^ +(outside|fabric|lans):", example.read_text(), re.MULTILINE):
         daemons = [f"/usr/lib/frr/{name}" for name in ("zebra", "bgpd", "bfdd", "staticd", "ospfd", "ospf6d")]
@@ -58,6 +63,7 @@ def test_example_in_a_bare_root(static, work, example):
 
 
 @mark.heavy
+@mark.needs("rpmbuild")
 def test_release_files(static, work):
     run("Packaging/dist", BINARY, static, work)
     assert run("sh", "-c", f"cd {work} && tar -xf *.tar.gz && sha256sum -c SHA256SUMS").count(": OK") == 6
@@ -72,6 +78,7 @@ def test_release_files(static, work):
     assert "GNU LESSER GENERAL PUBLIC LICENSE" in notices
 
 
+@mark.long
 @mark.heavy
 @mark.needs("addr2line")
 def test_release_files_resolve_a_crash(static, cluster, work):
@@ -87,21 +94,25 @@ def test_release_files_resolve_a_crash(static, cluster, work):
     assert planted_at in crashes.source_lines(symbols, report["stack"].split()[:1])
 
 
+@mark.long
 @mark.alone
 @scripts(*(case(f"Integrations/{name}.py") for name in ("install", "image", "copied_file")))
 def test_on_debian_13(static, script):
     script.run(STATIC=static, RELEASED=released_binary("0.4.0"))
 
 
+@mark.long
 def test_openrc(static):
     OPENRC.run(static, binary=False)
 
 
+@mark.long
 def test_apparmor_rules_compile(work):
     (work / "profile").write_text(f'profile bgpd {{\n  include "{ROOT}/Packaging/frr.apparmor"\n}}\n')
     run("/sbin/apparmor_parser", "--skip-kernel-load", "--skip-cache", work / "profile")
 
 
+@mark.long
 @mark.alone
 @mark.timeout(7200, func_only=True)
 def test_arm64():

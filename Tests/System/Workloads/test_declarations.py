@@ -68,7 +68,6 @@ def test_a_declaration_holds_from_the_start_and_set_port_writes_one(lan):
     assert (port(lan, "crm")["security"], port(lan, "other").get("security")) == (["shut"], None)
 
 
-@mark.long
 def test_containers_of_one_name_and_undo(lan):
     lan.build(2)
     lan.apply(network(workloads={"web": {"security": "web"}}))
@@ -89,7 +88,6 @@ def test_containers_of_one_name_and_undo(lan):
     assert json.loads(lan.ask("n1", "get", "workloads", "--json")) == []
 
 
-@mark.long
 def test_a_container_keeps_its_declaration_without_quorum(lan):
     lan.build(2)
     lan.apply(network(workloads={"web": {"security": "web"}}))

@@ -7,7 +7,7 @@ from harness.settings import BINARY
 from harness.waiting import wait_until
 from pytest import fixture, mark
 
-pytestmark = [mark.examples, mark.long, mark.needs("root", "dnsmasq")]
+pytestmark = [mark.examples, mark.needs("root", "dnsmasq")]
 
 MANIFEST = """
 tenants:

@@ -10,7 +10,7 @@ from harness.lan import sh
 from harness.waiting import wait_until
 from pytest import fixture, mark
 
-pytestmark = [mark.cluster, mark.long, mark.needs("nft")]
+pytestmark = [mark.cluster, mark.needs("nft")]
 BRIDGE = {"subnet": "10.0.1.0/24", "hostBridge": "vmbr10", "guestRetention": 0}
 
 

@@ -11,7 +11,7 @@ from harness.shop import VM, address, tenant
 from harness.waiting import wait_until
 from pytest import mark
 
-pytestmark = [mark.cluster, mark.long]
+pytestmark = mark.cluster
 
 
 def leased_site(lan, vms, first=100, last=199, publish="box"):
@@ -81,6 +81,7 @@ def test_leases_and_instance_ids_follow_the_port(lan):
     assert originals[0] == "b1/new" and originals[1] not in (None, "b1/new")
 
 
+@mark.long
 def test_a_restored_cluster_offers_no_address_in_use(lan, work):
     lan.build(2)
     vms = [VM(lan, f"vm{number}", f"n{number % 2 + 1}", 1, 30 + number, leased=True) for number in range(8)]
