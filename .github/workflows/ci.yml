@@ -74,6 +74,8 @@ jobs:
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
+      - name: Allow user namespaces without root, which Ubuntu's kernel restricts
+        run: echo 0 >/proc/sys/kernel/apparmor_restrict_unprivileged_userns
       - run: make BUILT=1 ${{ matrix.target }} SHARD=${{ matrix.shard }}
       - name: Upload JUnit reports, and the logs of failed tests
         if: always()

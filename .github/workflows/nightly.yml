@@ -129,6 +129,8 @@ jobs:
           git config --global --add safe.directory "$PWD"
           chmod +x "$SELVAGE_RELEASES"/*
           tar -xf "$SELVAGE_KERNEL/kernel.tar" -C "$SELVAGE_KERNEL"
+      - name: Allow user namespaces without root, which Ubuntu's kernel restricts
+        run: echo 0 >/proc/sys/kernel/apparmor_restrict_unprivileged_userns
       # Each shard compiles, because some suites link or build the sources again. Debian has no Terraform to test with.
       - run: make test-all SHARD=${{ matrix.shard }}/${{ strategy.job-total }} ONLY='not terraform'
       - name: Upload JUnit reports, and the logs of failed tests

@@ -20,7 +20,7 @@ class Debian:
 
     def __init__(self, root):
         self.root, self.repository = root, root / "repository"
-        for directory in ("repository", "package/DEBIAN", "etc/apt/apt.conf.d", "etc/apt/preferences.d", "var/log/apt",
+        for directory in ("repository", "package/DEBIAN", "package/etc", "etc/apt/apt.conf.d", "etc/apt/preferences.d", "var/log/apt",
                           "var/lib/dpkg/updates", "var/lib/apt/lists/partial", "var/cache/apt/archives/partial"):
             (root / directory).mkdir(mode=0o755, parents=True)
         index = [f"{self.build(name)}\n" for name in PACKAGES]
@@ -29,7 +29,7 @@ class Debian:
         (root / "etc/apt/sources.list").write_text(f"deb [trusted=yes] copy:{self.repository} ./\n")
         (root / "apt.conf").write_text(f"""
             Dir "{root}"; Dir::State::status "{root}/var/lib/dpkg/status"; APT::Sandbox::User "root";
-            DPkg::Options {{ "--root={root}"; "--log=/dev/null"; }};""")
+            DPkg::Options {{ "--root={root}"; "--log=/dev/null"; "--refuse-confold"; "--refuse-confdef"; }};""")
         self.environment = os.environ | {"APT_CONFIG": str(root / "apt.conf"), "DPKG_ADMINDIR": str(root / "var/lib/dpkg")}
 
     @staticmethod
@@ -39,6 +39,10 @@ class Debian:
     def build(self, name):
         """Returns the package's entry for the index."""
         (self.root / "package/DEBIAN/control").write_text(self.control(name))
+        (self.root / "package/DEBIAN/conffiles").write_text(f"/etc/{name}.conf\n")
+        for file in (self.root / "package/etc").iterdir():
+            file.unlink()
+        (self.root / f"package/etc/{name}.conf").write_text("default")
         file = self.repository / f"{name}.deb"
         run("dpkg-deb", "--root-owner-group", "--build", self.root / "package", file)
         return f"{self.control(name)}Filename: ./{file.name}\nSize: {file.stat().st_size}\nSHA256: {run('sha256sum', file).split()[0]}\n"
@@ -98,6 +102,15 @@ def test_setup_repeats_a_failed_download(debian, file):
     output = setup.communicate()[0]
     assert setup.returncode == 0, output
     assert debian.installed() >= set(PACKAGES)
+
+
+def test_setup_keeps_a_configuration_file_without_asking(debian):
+    file = debian.root / f"etc/{PACKAGES[0]}.conf"
+    file.write_text("own")
+    setup = debian.setup()
+    output = setup.communicate()[0]
+    assert setup.returncode == 0, output
+    assert file.read_text() == "own"
 
 
 def test_setup_fails_at_once_for_an_unknown_package(debian):
