@@ -81,6 +81,15 @@ def test_a_learner_without_a_leader_is_a_problem(lan):
     assert lan.calm("n2", "leader")
 
 
+@mark.alone
+def test_a_node_is_ready_during_a_stream_of_changes(lan):
+    lan.build(2)
+    lan.apply({"tenants": {"shop": {"bridges": {"b": {}}}}})
+    for number in range(200):
+        assert lan.request("n1", "PUT", f"/v1/ports/shop/b/p{number}", {})[0] == 201
+        assert lan.get("n1", "/readyz") == (200, {"status": "ready"})
+
+
 def test_one_cause_is_one_problem_and_tenants_see_their_own(lan):
     lan.build(1)
     tenants = {

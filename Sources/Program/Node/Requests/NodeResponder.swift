@@ -147,8 +147,13 @@ struct NodeResponder: NodeInterface {
         if let stopped = status.stopped { return stopped }
         if status.agreement.leader == nil { return "there is no leader: this node's state may be stale" }
         if replica.state.cluster == nil { return "this node hasn't received the cluster's state yet" }
-        if applier.applied < replica.state.topology.revision {
-            return "revision \(replica.state.topology.revision) is not applied yet"
+        // During a stream of changes the newest one is never in force yet, so give this one a moment. Anyone may ask, and
+        // therefore must not hurry the applier as `wait` does.
+        let (revision, deadline) = (replica.state.topology.revision, ContinuousClock.now + .milliseconds(500))
+        while applier.applied < revision {
+            guard ContinuousClock.now < deadline, (try? await Task.sleep(for: .milliseconds(5))) != nil else {
+                return "revision \(revision) is not applied yet"
+            }
         }
         return nil
     }
