@@ -148,12 +148,11 @@ class Helm(WithSelvage):
 
 
 class Release(Helm):
-    """The chart and the binary of the latest release, for tests of the upgrade."""
+    """The chart and the binary of a release, for tests of the upgrade."""
     mode = "release"
 
     def install(self, binary, image=IMAGE, values=()):
-        version, commit = next(line for line in (ROOT / "RELEASES").read_text().splitlines() if not line.startswith("#")).split()[:2]
-        assert run(binary, "--version") == version
+        commit = dict(line.split()[:2] for line in (ROOT / "RELEASES").read_text().splitlines())[run(binary, "--version")]
         run("sh", "-ec", 'git -c safe.directory="$0" -C "$0" archive "$1" Packaging/helm | tar -x -C "$2"', ROOT, commit, self.work)
         self.copy_binary(binary)
         self.import_image(with_binary(image, binary, self.work / "released.tar"))

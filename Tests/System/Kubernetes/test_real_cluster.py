@@ -41,6 +41,11 @@ def test_upgrade_from_the_latest_release():
     Script(RUN, "release", "test_from_release.py").run("--released", released_binary(RELEASES[0]))
 
 
+@mark.long
+def test_upgrade_from_before_dedicated_hosts():
+    Script(RUN, "release", "test_from_release.py").run("--released", released_binary("0.5.0"))
+
+
 def is_as_good(ours, reference):
     """Selvage may keep an address that kube-proxy hides.
 
