@@ -48,6 +48,8 @@ def test_admission(k):
     k.api.delete("configmaps", "selvage-cluster", "kube-system")
     until(lambda: cluster_info(k)["cluster"] == before["cluster"], "the return of the ConfigMap")
     check("the leader restores a deleted ConfigMap")
+    # A node that has just been promoted admits nobody until then.
+    until(lambda: any(k.testbed.file("n2", "/var/lib/selvage").glob("authority-*.key")), "the CA's key on n2")
     pod = next(pod for pod in k.testbed.selvage_pods() if pod["spec"]["nodeName"] == "n3")
     bound = {"apiVersion": "v1", "kind": "Pod", "name": pod["metadata"]["name"]}
     for spec, name, reason in [({"audiences": []}, "n3", "audience"), ({"boundObjectRef": None}, "n3", "isn't bound"),
