@@ -172,7 +172,8 @@ def viewer():
     assert not page.context.cookies()
     with lab.refusals("401"):
         lab.ask("cluster", "keys", "delete", "guest")
-        shows(page, "the key is invalid or has expired")
+        # A view's own request can fail with this text before the session check shows the login page.
+        shows(page, "the key is invalid or has expired", "main.login")
         assert "acme" not in page.content()
         audit(page)
 
