@@ -264,7 +264,7 @@ let programLayer: [Target] = [
         dependencies: [
             "Answers", "Command", "Datapath", "Docker", "Founding", "Gateway", "Installer", "Linux", "Log", "Manifest",
             "Node",
-            "KubernetesLifecycle", "Runtimes", "Store", "Wire", argumentParser,
+            "KubernetesLifecycle", "Runtimes", "Store", "TLS", "Wire", argumentParser,
         ],
         path: "Sources/Program/selvage", swiftSettings: small, linkerSettings: alone + crashReports),
 ]

@@ -4,6 +4,7 @@ import Command
 import Founding
 import Glibc
 import Runtimes
+import TLS
 
 /// The `selvage` command. Its subcommands are in `Command`, except those that run a node.
 @main
@@ -37,6 +38,7 @@ struct Selvage: AsyncParsableCommand {
     /// For a node, blocks SIGTERM and SIGINT before the first thread starts. All threads inherit that, so only a thread that waits for
     /// signals gets them.
     static func main() async {
+        Cryptography.disableCleanupAtExit()
         if CommandLine.arguments.dropFirst().first == "node" {
             var signals = sigset_t()
             sigemptyset(&signals)

@@ -3,6 +3,10 @@ import COpenSSL
 
 /// Digests and random bytes of OpenSSL.
 package enum Cryptography {
+    /// Call this before any other use of OpenSSL. By default, OpenSSL frees its state in `exit`, while other threads may still
+    /// use it or be freeing their own part. That corrupts the heap, and aborts the process before its output is flushed.
+    package static func disableCleanupAtExit() { OPENSSL_init_crypto(UInt64(OPENSSL_INIT_NO_ATEXIT), nil) }
+
     package static func sha256(_ bytes: [UInt8]) -> [UInt8] {
         var digest = [UInt8](repeating: 0, count: Int(SHA256_DIGEST_LENGTH))
         precondition(EVP_Digest(bytes, bytes.count, &digest, nil, sha256Method, nil) == 1, "OpenSSL has no SHA-256")
