@@ -235,7 +235,10 @@ package struct NodeQuestion<Answer: Codable & Sendable>: AnyQuestion {
     // `{"failure": {"_0": REASON}}`.
 
     func request(_ arguments: [String: String]) throws -> [UInt8] {
-        let own = arguments.filter { argument in parameters.contains { $0.key == argument.key } }
+        // Nodes add the viewer themselves, so it isn't among the documented parameters.
+        let own = arguments.filter { argument in
+            argument.key == "viewer" || parameters.contains { $0.key == argument.key }
+        }
         return Array(try JSONEncoder().encode([name: own]))
     }
 
