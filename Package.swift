@@ -262,8 +262,8 @@ let programLayer: [Target] = [
     .executableTarget(
         name: "selvage",
         dependencies: [
-            "Answers", "Command", "Datapath", "Docker", "Founding", "Gateway", "Installer", "Linux", "Log", "Manifest",
-            "Node",
+            "Answers", "Command", "Datapath", "Docker", "Founding", "Gateway", "Gossip", "Installer", "Linux", "Log",
+            "Manifest", "Node",
             "KubernetesLifecycle", "Runtimes", "Store", "TLS", "Wire", argumentParser,
         ],
         path: "Sources/Program/selvage", swiftSettings: small, linkerSettings: alone + crashReports),

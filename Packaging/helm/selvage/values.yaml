@@ -42,6 +42,8 @@ imagePullSecrets: []
 # auto, kernel or userspace.
 datapath: auto
 logLevel: info
+# Milliseconds between BFD probes on each tunnel, 20 to 10000. A tunnel is down after three intervals. Default: 80.
+bfdInterval: null
 resources:
   requests: { cpu: 100m, memory: 64Mi }
 nodeSelector: {}

@@ -28,6 +28,7 @@ package struct Alarm: Hashable, Sendable {
         case removedPasswords = "removed-passwords"
         // The node and its host.
         case crash
+        case stall
         case job
         case host
         case datapath
@@ -73,7 +74,7 @@ package struct Alarm: Hashable, Sendable {
         package var isClusterAlarm: Bool {
             switch self {
             case .leader, .reserve, .tunnels, .keys, .withdrawn, .segment, .pool, .published, .expectation, .trial,
-                .metadata, .hostBridge, .snapshot, .crash, .datapath, .capacity, .duplicateAddress, .bgp:
+                .metadata, .hostBridge, .snapshot, .crash, .stall, .datapath, .capacity, .duplicateAddress, .bgp:
                 false
             default: true
             }

@@ -74,6 +74,27 @@ extension Agent {
     /// Hosts that answer on no tunnel, and detours to those that answer on some tunnels only.
     package func reach() -> (dead: Set<String>, detours: [String: Detour]) { prober.reach() }
 
+    /// The hosts that have answered on no tunnel for long enough to raise alarms.
+    package func hostsWarrantingAlarms() -> Set<String> {
+        let dead = reach().dead
+        return dead.isEmpty ? [] : dead.subtracting(tunnels().filter { !$0.warrantsAlarm }.map(\.host))
+    }
+
+    /// Whether a host answers on no tunnel, but its failure isn't confirmed yet.
+    package func isSuspected(host: String) -> Bool { !canReach(host: host) && !state.hasFailed(.host(host)) }
+
+    /// Whether a host that hasn't failed was silent, or this node was stalled, at any time within the last `nanoseconds`.
+    ///
+    /// - Parameter host: `nil` to consider only this node.
+    package func wasInterrupted(toward host: String?, within nanoseconds: UInt64) -> Bool {
+        let now = monotonicNanoseconds()
+        if stalls.duration(within: nanoseconds, now: now) > 0 { return true }
+        guard let host else { return false }
+        return isSuspected(host: host) || prober.wasInterrupted(host, within: nanoseconds, now: now)
+    }
+
+    package var stalls: StallLog { prober.stalls }
+
     /// The reason why a tunnel port is missing; `nil` if none is.
     package var tunnelProblem: String? { control.withLock { $0.tunnelProblem } }
 

@@ -100,19 +100,21 @@ package final class Agent: Sendable {
     /// Creates an engine with an empty topology.
     ///
     /// - Parameters:
+    ///   - probing: the timing of tunnel BFD.
     ///   - logRule: receives log lines of rules; called on packet threads.
     ///   - forwardQuestion: receives questions that other servers have to answer; called on packet threads. See
     ///     ``deliver(_:to:)``.
     ///   - onPortsWanted: called when ``takePortDemand()`` has new demands; on any thread.
     ///   - onMachines: called when ``machines`` has MACs to take; on packet threads, so it must not block.
-    ///   - onDetours: called when the detours of ``reach()`` change; on any thread.
+    ///   - onReach: called when ``reach()`` changes; on any thread.
     /// - Throws: ``SystemError`` if no thread can be started.
     package init(
         host: String, datapath: any Datapath, boundary: HostBoundary, encryptedPort: UInt16,
+        probing: BFDOptions = BFDOptions(),
         logRule: @escaping @Sendable (RuleLog) -> Void = { _ in },
         forwardQuestion: @escaping @Sendable (ForwardedQuestion) -> Void = { _ in },
         onPortsWanted: @escaping @Sendable () -> Void = {}, onMachines: @escaping @Sendable () -> Void = {},
-        onDetours: @escaping @Sendable () -> Void = {}
+        onReach: @escaping @Sendable () -> Void = {}
     ) throws {
         self.host = host
         self.onPortsWanted = onPortsWanted
@@ -134,23 +136,20 @@ package final class Agent: Sendable {
         collector = ConnectionCollector(datapath.tracker ?? UserspaceTracker(), state, wake: { signal.wake() }) {
             if case .emit = $0 { announcer.tellFirst($0) } else { announcer.broadcast($0) }
         }
-        var probing = BFDOptions()
-        // For computers so slow that nodes stall for longer than the detection time, such as the tests' emulated ones.
-        if let text = getenv("SELVAGE_PROBE_MILLISECONDS"), let interval = UInt16(String(cString: text)), interval > 0 {
-            probing.interval = UInt64(interval) * 1_000_000
-        }
         prober = PathProber(
             options: probing,
             wake: { datapath.wake() },
             changed: { [state] news in
-                if news.isLatest { state.setUnreachable(Set(news.dead.map(Tag.host))) }
+                if news.isLatest {
+                    state.setUnreachable(Set(news.dead.map(Tag.host)), failed: Set(news.failed.map(Tag.host)))
+                }
                 let tags = news.changed.map { Tag.path(host: .host($0)) } + news.rerouted.map(Tag.host)
                 announcer.broadcast(.invalidate(Set(tags)))
                 for line in news.lines {
                     Log.tunnels.log(
                         level: line.isUp ? .info : .warning, "\(line.text)", metadata: ["peer": "\(line.host)"])
                 }
-                if news.hasDetours { onDetours() }
+                if news.hasDetours || !news.changed.isEmpty { onReach() }
             })
     }
 

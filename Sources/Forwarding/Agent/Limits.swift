@@ -84,6 +84,8 @@ package enum AgentLimits {
     package static let heldPerPort = 256
     /// Maximum time that such a packet waits for a host that doesn't reply. A busy one may take that long.
     package static let heldNanoseconds: UInt64 = 500_000_000
+    /// Time that gossip may take to resume with a host whose tunnel is up again. An idle peer sends once a second.
+    static let gossipRecoveryNanoseconds: UInt64 = 2_000_000_000
     /// Number of times that a packet may wait within that time: each translation and each filter on its path may need other state.
     package static let heldTimes = 8
     /// Queries for missing state, a second and packet thread.

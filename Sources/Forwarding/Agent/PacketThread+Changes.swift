@@ -14,6 +14,7 @@ extension PacketThread {
     package func wake(_ thread: any DatapathThread) {
         now = clock()
         backlog.beginSlice(now: now)
+        if state.suspectsAnyHost { suspicionEffectsUntil = now + AgentLimits.gossipRecoveryNanoseconds }
         if index == 0, let prober {
             for probe in prober.tick(now: now) { thread.execute(probe.actions, on: OwnedPacket(bytes: probe.frame)) }
         }

@@ -86,7 +86,7 @@ extension PacketThread {
             if holdsForState(packet, at: port, attempt, asksAgain: asksAgain) { return false }
             // A router must not reset a connection whose rows are only on a host that hasn't replied yet.
             if packet.key.ipProtocol == IPProtocol.tcp, !packet.key.isSYN, !simulator.verdict.packets.isEmpty,
-                !isCaughtUp
+                !isCaughtUp || mayMissRowsOfSilentHost
             {
                 simulator.refuse(.notCaughtUp)
             }

@@ -76,6 +76,8 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
     let state: StateTable
     /// Receives BFD packets of other hosts. Thread 0 also sends its packets.
     let prober: PathProber?
+    /// The time by which gossip has heard again from the hosts that were suspected.
+    var suspicionEffectsUntil: UInt64 = 0
     let clock: @Sendable () -> UInt64
     let broadcast: @Sendable (Message) -> Void
 

@@ -37,6 +37,9 @@ package final class PathProber: Sendable {
         /// `nil` if the other end sends no full-size probes.
         var fullSize: FullSizeWatch?
         var fullSizeSent: UInt64 = 0
+        /// The time at which two probes in a row are missing. That shows an interruption sooner than BFD does.
+        var overdue: UInt64 = 0
+        var interruptionEnd: UInt64 = 0
     }
     private struct State {
         var monitor: PathMonitor<TunnelPath>
@@ -46,6 +49,9 @@ package final class PathProber: Sendable {
         var times: [TunnelPath: Times] = [:]
         var choice = PathChoice()
         var down: Set<TunnelPath> = []
+        /// The dead hosts whose failure is confirmed on all tunnels.
+        var failed: Set<String> = []
+        var stalls = StallLog()
         /// Number of changes so far, which orders ``News``.
         var changeCount: UInt64 = 0
         /// Time when all other hosts know that this one stops, monotonic nanoseconds; `nil` while it runs.
@@ -53,6 +59,7 @@ package final class PathProber: Sendable {
     }
 
     private let state: Mutex<State>
+    private let interval: UInt64
     /// Number of the latest news that was delivered.
     private let told = Mutex<UInt64>(0)
     /// Has the first packet thread call ``tick(now:)`` soon.
@@ -69,7 +76,9 @@ package final class PathProber: Sendable {
         var isLatest = true
         /// Hosts that answer on no tunnel now.
         var dead: Set<String>
-        /// Hosts that became reachable or unreachable.
+        /// Those whose failure is confirmed.
+        var failed: Set<String>
+        /// Hosts that became reachable or unreachable, or whose failure was confirmed.
         var changed: Set<String> = []
         /// Hosts with several tunnels, if packets use others of them than before.
         var rerouted: Set<String> = []
@@ -84,6 +93,7 @@ package final class PathProber: Sendable {
         changed: @escaping @Sendable (News) -> Void
     ) {
         state = Mutex(State(monitor: PathMonitor(options: options, seed: .random(in: .min ... .max))))
+        interval = options.interval
         self.wake = wake
         self.changed = changed
     }
@@ -117,12 +127,15 @@ package final class PathProber: Sendable {
     /// The time of the next call of ``tick(now:)``, monotonic nanoseconds.
     var due: UInt64 { state.withLock { $0.monitor.nextDue } }
 
+    var stalls: StallLog { state.withLock { $0.stalls } }
+
     /// Does the work that is due, and returns the probes to send.
     func tick(now: UInt64) -> [BFDProbe] {
         let (toSend, news) = state.withLock { state -> ([BFDProbe], News?) in
+            state.stalls.noteRun(now: now)
             guard now >= state.monitor.nextDue else { return ([], nil) }
             let effects = state.monitor.tick(now: now)
-            let hasChanged = effects.contains { if case .changed = $0 { true } else { false } }
+            let hasChanged = effects.contains { if case .send = $0 { false } else { true } }
             return (probes(effects, &state, now), hasChanged ? updateChoice(&state) : nil)
         }
         tell(news)
@@ -164,6 +177,8 @@ package final class PathProber: Sendable {
             guard let path = state.arriving[inFlows] else { return (nil, false) }
             var times = state.times[path] ?? Times()
             times.received = now
+            if now > times.overdue { times.interruptionEnd = now }
+            times.overdue = control.state == .up ? now + max(interval, UInt64(control.desiredMinTx) * 1000) * 5 / 2 : 0
             times.fullSize = key.sourcePort == PathProber.sourcePort ? times.fullSize ?? FullSizeWatch() : nil
             if isFullSize {
                 times.fullSize?.noteFullSizeProbe()
@@ -189,9 +204,11 @@ package final class PathProber: Sendable {
                 state.targets[status.path].map { ($0.host, status.path, status.state, status.since) }
             })
         let down = Set(statuses.filter { $0.state == .down }.map(\.path))
-        guard choice != state.choice || down != state.down else { return nil }
+        let failed = choice.dead.subtracting(
+            statuses.filter { !$0.isFailureConfirmed }.compactMap { state.targets[$0.path]?.host })
+        guard choice != state.choice || down != state.down || failed != state.failed else { return nil }
         state.changeCount += 1
-        var news = News(number: state.changeCount, dead: choice.dead)
+        var news = News(number: state.changeCount, dead: choice.dead, failed: failed)
         news.changed = choice.dead.symmetricDifference(state.choice.dead)
         for path in choice.avoided.symmetricDifference(state.choice.avoided) {
             if let host = state.targets[path]?.host { news.rerouted.insert(host) }
@@ -211,7 +228,11 @@ package final class PathProber: Sendable {
             news.lines.append(
                 (host, isUp, isUp ? "the tunnel to \(host) is up" : "\(host) is unreachable through its tunnel"))
         }
-        (state.choice, state.down) = (choice, down)
+        for host in failed.subtracting(state.failed).sorted() {
+            news.lines.append((host, false, "\(host) is still unreachable, and now counts as failed"))
+        }
+        news.changed.formUnion(failed.symmetricDifference(state.failed))
+        (state.choice, state.down, state.failed) = (choice, down, failed)
         avoided.set(choice.avoided)
         return news
     }
@@ -228,6 +249,18 @@ package final class PathProber: Sendable {
     /// Hosts that answer on no tunnel, and detours to those with some addresses down.
     func reach() -> (dead: Set<String>, detours: [String: Detour]) {
         state.withLock { ($0.choice.dead, $0.choice.detours) }
+    }
+
+    /// Whether probes from a host were missing on one of its working tunnels, at any time within `period`.
+    func wasInterrupted(_ host: String, within period: UInt64, now: UInt64) -> Bool {
+        state.withLock { state in
+            state.monitor.statuses.contains { status in
+                guard status.state == .up, state.targets[status.path]?.host == host,
+                    let times = state.times[status.path]
+                else { return false }
+                return now > times.overdue || times.interruptionEnd + period > now
+            }
+        }
     }
 
     func report() -> [TunnelReport] {
@@ -295,54 +328,5 @@ package final class PathProber: Sendable {
         header.tos = 0xc0
         header.priority = UnderlayQueues.probePriority
         return BFDProbe(frame: frame, actions: [.setTunnel(header), .output(target.port)])
-    }
-}
-
-/// State of a tunnel to a host.
-package struct TunnelReport: Sendable {
-    package var host: String
-    /// `gre` or `vxlan`.
-    package var encapsulation: String
-    package var local: IPAddress
-    package var remote: IPAddress
-    package var state: PathState
-    /// Seconds since the state last changed.
-    package var seconds: Double
-    /// Number of times that it went down.
-    package var failures: UInt64
-    /// Seconds without an answer after which it counts as down; 0: it never answered.
-    package var detectionSeconds: Double
-    package var sent: UInt64
-    package var received: UInt64
-    package var underlayMTU: Int
-    /// Seconds since a probe arrived; `nil`: none ever did.
-    package var silenceSeconds: Double?
-    /// Seconds for which small probes have arrived, but no full-size one; `nil` if the other end sends none.
-    package var fullSizeSilenceSeconds: Double?
-    package var isEncrypted = false
-    /// Whether machines' packets use it. While encryption is switched, a second tunnel is only probed.
-    package var carries = true
-}
-
-extension TunnelReport {
-    init(
-        host: String, _ status: PathMonitor<TunnelPath>.Status, underlayMTU: Int, received lastReceived: UInt64?,
-        fullSize: FullSizeWatch?, now: UInt64
-    ) {
-        func age(_ time: UInt64) -> Double { now > time ? Double(now - time) / 1e9 : 0 }
-        self.host = host
-        isEncrypted = status.path.end.encapsulation == .esp
-        encapsulation = (isEncrypted ? .vxlan : status.path.end.encapsulation).rawValue
-        local = status.path.end.local
-        remote = status.path.remote
-        state = status.state
-        seconds = age(status.since)
-        failures = status.failures
-        detectionSeconds = Double(status.detectionTime) / 1e9
-        sent = status.sent
-        received = status.received
-        self.underlayMTU = underlayMTU
-        silenceSeconds = lastReceived.map(age)
-        fullSizeSilenceSeconds = fullSize.map { Double($0.silence) / 1e9 }
     }
 }

@@ -111,6 +111,9 @@ struct StateQueryQueue {
         takeUnknown(now) { packet in packet.missed.allSatisfy { tags.contains($0.tag) } }
     }
 
+    /// Lets packets wait again for the state that no host knew.
+    mutating func forgetUnknown() { if !unknown.isEmpty { unknown.removeAll() } }
+
     private mutating func takeUnknown(_ now: UInt64, _ isTaken: (HeldPacket) -> Bool) -> [HeldPacket] {
         let taken = remove(where: isTaken)
         if !taken.isEmpty, unknown.count > AgentLimits.unknownStates { unknown.removeAll() }
@@ -161,6 +164,9 @@ extension PacketThread {
         return true
     }
 
+    /// Queries wait neither for a suspected host, nor for one that gossip hasn't heard again.
+    var mayMissRowsOfSilentHost: Bool { now < suspicionEffectsUntil || state.suspectsAnyHost }
+
     var isCaughtUp: Bool { epoch.fabric.hostNames.count < 2 || epoch.replication?.mayPickUp(now: now) == true }
 
     /// Whether the last simulated packet is a SYN-ACK that would begin a connection, in the wrong direction. The tunnel was probably
@@ -210,7 +216,17 @@ extension PacketThread {
         if key.trackingMatch?.label.isReservation == true, !key.isSYN, !isCaughtUp, contradictsReservation(key) {
             return true
         }
+        if mayMissRowsOfSilentHost, picksUp(key) || lacksAllRows(ofReply: key) { return true }
         return picksUp(key) && !replication.mayPickUp(now: now) || givesAddress && !replication.isCaughtUp
+    }
+
+    /// Whether the last simulated packet is a reply that would pass without rows, although no entry will translate it.
+    private func lacksAllRows(ofReply key: FlowKey) -> Bool {
+        guard let match = key.trackingMatch, match.isReply,
+            match.label.isReservation || simulator.verdict.obstacle == .lostEdge
+        else { return false }
+        return lacksState && simulator.verdict.translations.allSatisfy(\.isNew)
+            && simulator.verdict.connections.allSatisfy(\.isNew)
     }
 
     /// Whether the last simulated packet may wait for another host's state of its connection.
@@ -282,6 +298,8 @@ extension PacketThread {
     ///
     /// - Parameter isOver: whether they may not wait again, because their time is up or no host has their state.
     func decide(_ held: [StateQueryQueue.HeldPacket], isOver: Bool, _ thread: any DatapathThread) {
+        // The silent host may be back for the next packet.
+        defer { if isOver, !held.isEmpty, mayMissRowsOfSilentHost { stateQueryQueue.forgetUnknown() } }
         for one in held {
             guard let port = epoch.fabric.port(one.port) else { continue }
             let mayWait = (!isOver || one.awaitsAllHosts) && one.until > now && one.times < AgentLimits.heldTimes

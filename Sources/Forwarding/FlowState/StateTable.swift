@@ -45,11 +45,8 @@ package final class StateTable: FlowStateView {
     /// Neighbors that didn't answer, with the time until which they aren't probed again. This isn't replicated: each host
     /// probes for itself.
     let unreachable = Mutex<[Tag: UInt64]>([:])
-    /// Hosts that this host can't reach, and their number for a quick check.
-    private let deadHosts = Mutex<Set<Tag>>([])
-    private let deadCount = Atomic<Int>(0)
-    private let stoppedHosts = Mutex<Set<Tag>>([])
-    private let stoppedCount = Atomic<Int>(0)
+    private let unreachableHosts = AbsentHosts()
+    private let stoppedHosts = AbsentHosts()
 
     /// Creates an empty table.
     ///
@@ -226,26 +223,25 @@ package final class StateTable: FlowStateView {
     }
 
     /// Whether tunnels to a host work, as far as known.
-    package func canReach(_ host: Tag) -> Bool {
-        deadCount.load(ordering: .acquiring) == 0 || !deadHosts.withLock { $0.contains(host) }
-    }
+    package func canReach(_ host: Tag) -> Bool { !unreachableHosts.contains(host) }
+    package func hasFailed(_ host: Tag) -> Bool { unreachableHosts.isConfirmed(host) }
+    /// Whether a host is silent that may still come back with rows that no other host has.
+    package var suspectsAnyHost: Bool { unreachableHosts.hasUnconfirmed }
 
     /// Sets the hosts that can't be reached. The caller must have flows with ``Tag/path(host:)`` of changed hosts decided
     /// again.
-    package func setUnreachable(_ hosts: Set<Tag>) {
-        deadHosts.withLock { $0 = hosts }
-        deadCount.store(hosts.count, ordering: .releasing)
+    ///
+    /// - Parameter failed: those whose failure is confirmed.
+    package func setUnreachable(_ hosts: Set<Tag>, failed: Set<Tag>) {
+        _ = unreachableHosts.set(hosts, confirmed: failed)
     }
 
-    package func isStopped(_ host: Tag) -> Bool {
-        stoppedCount.load(ordering: .acquiring) != 0 && stoppedHosts.withLock { $0.contains(host) }
-    }
+    package func isStopped(_ host: Tag) -> Bool { stoppedHosts.contains(host) }
+    package func isStoppedForLong(_ host: Tag) -> Bool { stoppedHosts.isConfirmed(host) }
 
     /// Sets the hosts whose nodes are stopped. Returns those that changed, whose flows the caller must have decided again.
-    package func setStopped(_ hosts: Set<Tag>) -> Set<Tag> {
-        let old = stoppedHosts.withLock { exchange(&$0, with: hosts) }
-        stoppedCount.store(hosts.count, ordering: .releasing)
-        return old.symmetricDifference(hosts)
+    package func setStopped(_ hosts: Set<Tag>, forLong: Set<Tag>) -> Set<Tag> {
+        stoppedHosts.set(hosts, confirmed: forLong)
     }
 
     // MARK: - Learning

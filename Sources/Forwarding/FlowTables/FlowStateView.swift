@@ -47,9 +47,13 @@ package protocol FlowStateView: AnyObject, Sendable {
     func isMember(_ member: GroupMember) -> Bool
     /// Whether packets to a host arrive, as far as is known. Verdicts that depend on it have ``Tag/path(host:)``.
     func canReach(_ host: Tag) -> Bool
+    /// Whether the failure of a host that can't be reached is confirmed. Decisions that outlast a brief silence wait for that.
+    func hasFailed(_ host: Tag) -> Bool
     /// Whether a host's node is known to be stopped. The host may forward old flows, but takes no new ones. Verdicts that
     /// depend on it have ``Tag/path(host:)``.
     func isStopped(_ host: Tag) -> Bool
+    /// Whether it has been stopped for as long as the confirmation of a failure takes.
+    func isStoppedForLong(_ host: Tag) -> Bool
     /// The live record of a connection in which a port sends packets with this tuple. See ``Tag/entry(_:sentBy:)``.
     func record(of tuple: ConnectionTuple, sentBy port: Tag) -> (key: EntryKey, value: EntryRecord)?
     /// Whether there are several such records: the connections have collided, and one has yet to get another source port.
@@ -93,7 +97,9 @@ extension FlowStateView {
     package func members(of group: IPAddress, vlan: UInt16, bridge: Tag) -> [GroupMember] { [] }
     package func isMember(_ member: GroupMember) -> Bool { false }
     package func canReach(_ host: Tag) -> Bool { true }
+    package func hasFailed(_ host: Tag) -> Bool { false }
     package func isStopped(_ host: Tag) -> Bool { false }
+    package func isStoppedForLong(_ host: Tag) -> Bool { false }
     package func record(of tuple: ConnectionTuple, sentBy port: Tag) -> (key: EntryKey, value: EntryRecord)? { nil }
     package func hasRivalRecords(of tuple: ConnectionTuple, sentBy port: Tag) -> Bool { false }
     package func owner(of tuple: ConnectionTuple, in device: Tag) -> Tag? { nil }

@@ -10,7 +10,12 @@ package struct BFDOptions: Sendable, Equatable {
     /// Interval for sending while the session isn't up; at least one second (RFC 5880 section 6.8.3).
     package var slowInterval: UInt64 = 1_000_000_000
 
+    /// The intervals that operators may choose, milliseconds.
+    package static let intervalRangeMilliseconds = 20...10_000
+
     package init() {}
+
+    var detectionTime: UInt64 { UInt64(multiplier) * interval }
 }
 
 /// One end of a BFD session: the state machine of RFC 5880 in asynchronous mode, without authentication and echo. It has no
@@ -19,6 +24,8 @@ package struct BFDSession: Sendable {
     private let options: BFDOptions
     /// This end's number for the session.
     package let discriminator: UInt32
+    /// The multiplier that this end announces. It may change at any time (RFC 5880 section 6.8.12).
+    var multiplier: UInt8
     package private(set) var state = BFDState.down
     /// Reason for the last change to down.
     package private(set) var diagnostic = BFDDiagnostic.none
@@ -32,8 +39,6 @@ package struct BFDSession: Sendable {
     private var isSendingNow = true
     /// End of the detection time. It is `.max` after it has expired, and while the other end holds the session down.
     private var expiresAt = UInt64.max
-    /// Whether ``excuseSilence(now:)`` has moved `expiresAt` since the last packet.
-    private var isExcused = false
     private var isPolling = false
     private var owesFinal = false
     private let seed: UInt64
@@ -50,6 +55,7 @@ package struct BFDSession: Sendable {
         precondition(discriminator != 0, "0 names no session")
         self.discriminator = discriminator
         self.options = options
+        multiplier = options.multiplier
         self.seed = seed
         sendAt = now
     }
@@ -63,7 +69,7 @@ package struct BFDSession: Sendable {
     /// Time of the next call to ``tick(now:)``.
     package var nextDue: UInt64 { min(isSendingNow || owesFinal ? 0 : sendAt, expiresAt) }
 
-    /// Time without a packet after which the other end's session goes down, nanoseconds; `nil` if it is down already.
+    /// The usual time without a packet after which the other end's session goes down, nanoseconds; `nil` if it is down already.
     var remoteDetectionTime: UInt64? {
         guard let remote, state == .up || state == .initializing else { return nil }
         return UInt64(options.multiplier) * max(options.interval, UInt64(remote.requiredMinRx) * 1000)
@@ -89,7 +95,6 @@ package struct BFDSession: Sendable {
         if state != .adminDown { follow(packet.state, now) }
         // An end that holds the session down may fall silent.
         expiresAt = packet.state == .adminDown ? .max : now &+ detectionTime
-        isExcused = false
         // The other end may want packets more often now.
         sendAt = min(sendAt, now &+ interval)
         return true
@@ -117,13 +122,6 @@ package struct BFDSession: Sendable {
             isPolling = true
         }
         isSendingNow = true
-    }
-
-    /// Waits at least one more interval for a packet, because this end didn't run and may have packets yet to read. Only once for
-    /// each silence, so that an end that is always late still detects a dead path.
-    package mutating func excuseSilence(now: UInt64) {
-        guard !isExcused, expiresAt < now &+ options.interval else { return }
-        (expiresAt, isExcused) = (now &+ options.interval, true)
     }
 
     /// Holds the session down on purpose, because this end stops.
@@ -159,7 +157,7 @@ package struct BFDSession: Sendable {
         packet.state = state
         packet.isFinal = owesFinal
         packet.isPoll = isPolling && !owesFinal
-        packet.multiplier = options.multiplier
+        packet.multiplier = multiplier
         packet.own = discriminator
         packet.yours = remoteDiscriminator
         let wanted = state == .up ? options.interval : max(options.interval, options.slowInterval)

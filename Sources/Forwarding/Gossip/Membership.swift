@@ -280,6 +280,7 @@ package struct Membership: Sendable {
 
     package mutating func tick(now: UInt64) -> [Effect] {
         var effects: [Effect] = []
+        excuseStall(now)
         for (number, one) in relayedProbes where one.endsAt <= now {
             relayedProbes[number] = nil
             effects.append(.send(one.asker, MembershipMessage(.noAnswer, number: one.number)))
@@ -304,6 +305,15 @@ package struct Membership: Sendable {
             nextProbe = now &+ options.interval
         }
         return effects
+    }
+
+    /// A node that didn't run has heard no answers and no refutations, so that time doesn't count against other members.
+    private mutating func excuseStall(_ now: UInt64) {
+        guard case let due = nextDue, now > due, now - due > options.timeout else { return }
+        probe = nil
+        for (id, member) in members where member.known.state == .suspect {
+            members[id]?.suspectedUntil = max(member.suspectedUntil, now + options.interval)
+        }
     }
 
     private mutating func ask(_ now: UInt64, _ effects: inout [Effect]) {

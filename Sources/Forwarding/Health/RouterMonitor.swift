@@ -29,6 +29,8 @@ package final class RouterMonitor: Sendable {
     package typealias Known = @Sendable (Target) -> MemberHealth?
     /// Receives the health of a member after each check. `isNews` tells whether the member went up or down.
     package typealias Report = @Sendable (Target, MemberHealth, _ isNews: Bool) -> Void
+    /// Whether a member's silence during the last `nanoseconds` has a cause that says nothing about its health.
+    package typealias Excuse = @Sendable (Target, _ nanoseconds: UInt64) -> Bool
 
     private struct Watched {
         var watch: HealthWatch
@@ -51,6 +53,7 @@ package final class RouterMonitor: Sendable {
     private let budget: CheckBudget
     private let known: Known
     private let report: Report
+    private let isExcused: Excuse
     private let lastHeard: Atomic<UInt64>
     private let isOpen = Atomic<Bool>(false)
     private var loop: any EventLoop { namespace.loop }
@@ -62,13 +65,15 @@ package final class RouterMonitor: Sendable {
     ///
     /// - Parameter budget: the budget of the router's tenant on this host.
     package init(
-        _ router: DevicePath, budget: CheckBudget, known: @escaping Known, report: @escaping Report
+        _ router: DevicePath, budget: CheckBudget, known: @escaping Known, isExcused: @escaping Excuse,
+        report: @escaping Report
     ) throws {
         tls = try TLSContext(identity: nil, authorities: [], verification: .none, oldest: .tls12)
         namespace = try CheckNamespace(router)
         state = NIOLoopBoundBox.makeBoxSendingValue(State(), eventLoop: namespace.loop)
         self.budget = budget
         self.known = known
+        self.isExcused = isExcused
         self.report = report
         lastHeard = Atomic(monotonicNanoseconds())
         loop.execute { [self] in listen() }
@@ -158,7 +163,7 @@ package final class RouterMonitor: Sendable {
             let port = monitor.port ?? target.member.port ?? 0
             check.ask(target.member.address, port: port).whenSuccess { [self] result in
                 budget.end()
-                if let result { take(result, target, monitor) }
+                if let result { take(result, target, monitor, began: now) }
             }
         }
         state.value.due.removeFirst(begun)
@@ -170,9 +175,13 @@ package final class RouterMonitor: Sendable {
         }
     }
 
-    private func take(_ result: MemberResult, _ target: Target, _ monitor: HealthMonitor) {
+    private func take(_ result: MemberResult, _ target: Target, _ monitor: HealthMonitor, began: UInt64) {
         guard state.value.watched[target]?.monitor == monitor else { return }
-        if !result.isGood, result.isSilence, silence > RouterMonitor.trust { return }
+        if !result.isGood, result.isSilence,
+            silence > RouterMonitor.trust || isExcused(target, monotonicNanoseconds() - began)
+        {
+            return
+        }
         let milliseconds = wallMilliseconds()
         let isNews =
             state.value.watched[target]?.watch.take(

@@ -35,9 +35,8 @@ struct PacketState {
     /// Whether the packet is a later IPv6 fragment. Its flow key lacks the protocol, so a verdict that read the protocol can't
     /// become a flow.
     var hidesProtocol = false
-    /// Number of routes that were skipped because their host doesn't answer; -1: such routes are used, because no others are
-    /// left.
-    var skippedRoutes = 0
+    /// Whether the last route lookup has left out a route, because its host doesn't answer.
+    var hasSkippedRoute = false
     /// Identifier of the ICMP query, or of the one that an ICMP error quotes.
     var queryID: UInt16?
     /// Progress of the translation in the current router.

@@ -155,12 +155,10 @@ extension Simulator {
             on:
                 bits < Tag.routeBits(destination.family)
                 ? .wideRoutes(router: router.tag) : .routes(router: router.tag, near: destination))
-        current.skippedRoutes = 0
+        current.hasSkippedRoute = false
         var chosen = choose(staticMatch, learned, destination, root: root, router)
-        if chosen == nil, current.skippedRoutes > 0 {
-            // No other route is left, so use those whose hosts don't answer.
-            current.skippedRoutes = -1
-            chosen = choose(staticMatch, learned, destination, root: root, router)
+        if current.hasSkippedRoute {
+            chosen = reconsider(chosen, place) { $0.choose(staticMatch, learned, destination, root: root, router) }
         }
         guard let (record, prefixLength) = chosen else {
             if isTracing { note("router", router: port.device, "no route to \(destination)") }
@@ -216,7 +214,6 @@ extension Simulator {
         let port = portRecords[Int(index)]
         guard port.isRouter else { return nil }
         let router = routerRecords[Int(port.device)]
-        current.skippedRoutes = 0
         let root = destination.family == .ipv6 ? router.root6 : router.root4
         let staticMatch = fabric.routing.lookup(destination, root: root)
         let learned = LearnedLookup(fabric, router.tag, destination)
@@ -352,27 +349,6 @@ extension Simulator {
             count = 1
         }
         return count <= 1 ? first : share(first, range, isNear: isNear)
-    }
-
-    /// Whether packets sent by a route are likely to arrive. A route by a port of another host is skipped while that host doesn't
-    /// answer, as if the port were unplugged.
-    mutating func isAlive(_ route: RouteRecord) -> Bool {
-        guard current.skippedRoutes >= 0, route.port >= 0, portRecords[Int(route.port)].attachment == .remote else {
-            return true
-        }
-        // Only the host that has the NAT entry of a published port can send its replies, so there is no alternative route.
-        return portRecords[Int(route.port)].isOutside || isHostReachable(of: portRecords[Int(route.port)])
-    }
-
-    /// Whether packets sent to a port are likely to arrive at its host.
-    mutating func isHostReachable(of port: InPlace<PortRecord>) -> Bool {
-        guard port.attachment == .remote, port.host >= 0 else { return true }
-        let host = fabric.hosts[Int(port.host)].tag
-        let path = Tag.path(host: host)
-        if lastTag != path { depend(on: path) }
-        if state.canReach(host) { return true }
-        current.skippedRoutes += 1
-        return false
     }
 
     /// Shares flows among routes of equal cost by rendezvous hashing: each flow takes the route with the highest rank. Adding or

@@ -112,6 +112,7 @@ package struct Simulator: ~Copyable {
     var assumed: Assumption?
     /// Whether a trace has to choose among equal routes as the fast path does.
     var tracesSpreadRoute = false
+    var avoidedHosts = AvoidedHosts.unreachable
     /// See `Simulator+BorrowedRows.swift`.
     var borrowed: [PathRow] = []
 

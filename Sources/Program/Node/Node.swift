@@ -168,6 +168,7 @@ package final class Node: Sendable {
                 alarms: alarms, unconfirmed: { replica.withState { $0.trials } }, rollBack: responder.takeBack),
             try SnapshotController(replica: replica, agent: agent, configuration: configuration),
             StalePortController(name: name, replica: replica, hostThread: hostThread),
+            StallController(agent: agent, alarms: alarms),
             TunnelAlarmController(
                 replica: replica, agent: agent, flowState: flowState, keys: keys, peerAddress: identity.peerAddress),
         ]

@@ -2,6 +2,7 @@
 import Encryption
 import Founding
 import Gateway
+import Gossip
 import Store
 import Topology
 
@@ -24,6 +25,8 @@ package struct NodeConfiguration: Sendable {
     package var threads = 1
     /// Whether the userspace engine leaves it to the kernel or the card to split large segments (`UDP_SEGMENT`).
     package var joinsSegments = true
+    /// Timing of tunnel BFD.
+    package var probing = BFDOptions()
     /// Whether the node moves to its host's new address by itself.
     package var followsAddress = true
     /// Routing of the host's own addresses; `nil` if the node doesn't run a routing daemon for them.

@@ -91,9 +91,10 @@ final class NodeContext: Sendable {
             host: identity.name, datapath: datapath,
             boundary: try HostBoundary(file: configuration.directory.interfacesFile),
             encryptedPort: ESP.port(forPeerPort: try listeningAddress(for: identity.peerAddress).port),
+            probing: configuration.probing,
             logRule: { rules.write($0) },
             forwardQuestion: { [onForward] in onForward.closure?($0) }, onPortsWanted: { runtime.fire(.portsWanted) },
-            onMachines: { runtime.fire(.workloadSeen) }, onDetours: { runtime.fire(.detoursChanged) })
+            onMachines: { runtime.fire(.workloadSeen) }, onReach: { runtime.fire(.reachChanged) })
         replica.onLeadership.set { runtime.setLeadership(term: $0.role == .leader ? $0.term : nil) }
         replica.onStart { runtime.fire(.clusterChanged) }
         replica.observe { changes in

@@ -58,8 +58,8 @@ extension Trigger {
     static let linksChanged = Trigger("links")
     /// Another program changed this host's nftables rules.
     static let rulesChanged = Trigger("nftables")
-    /// Some addresses of another host failed or recovered.
-    static let detoursChanged = Trigger("detours")
+    /// Another host, or some of its addresses, failed or recovered.
+    static let reachChanged = Trigger("reach")
     static let peerViewChanged = Trigger("peer view")
     /// The agent needs more SNAT ports.
     static let portsWanted = Trigger("ports")

@@ -3,6 +3,7 @@ import ArgumentParser
 import Command
 import Founding
 import Glibc
+import Gossip
 import Linux
 import Log
 import Manifest
@@ -43,6 +44,13 @@ struct NodeCommand: AsyncParsableCommand {
         inversion: .prefixedNo,
         help: "Update the cluster automatically when this host's address changes, such as after a new DHCP lease.")
     var followAddress = true
+    @Option(
+        help: ArgumentHelp(
+            """
+            The interval between BFD probes on each tunnel. A tunnel is down after three intervals without a probe. \
+            Default: the environment variable \(bfdIntervalVariable), or 80.
+            """, valueName: "milliseconds"))
+    var bfdInterval: Int?
     @Option(help: "The minimum level to log. Use selvage log-level to change it at run time.")
     var logLevel = LogLevel.info
     @Option(help: "Format of the log on standard output.")
@@ -60,6 +68,14 @@ struct NodeCommand: AsyncParsableCommand {
         if !(1...64).contains(threads) { throw ValidationError("--threads: use 1 to 64") }
         if metricsPort == 0 { throw ValidationError("--metrics-port: use 1 to 65535") }
         if !(0...365).contains(keepSnapshots) { throw ValidationError("--keep-snapshots: use 0 to 365") }
+        let intervals = BFDOptions.intervalRangeMilliseconds
+        let setting = bfdInterval == nil ? bfdIntervalVariable : "--bfd-interval"
+        if bfdInterval == nil, let text = getenv(bfdIntervalVariable), text.pointee != 0 {
+            bfdInterval = Int(String(cString: text)) ?? 0
+        }
+        if let bfdInterval, !intervals.contains(bfdInterval) {
+            throw ValidationError("\(setting): use \(intervals.lowerBound) to \(intervals.upperBound) milliseconds")
+        }
     }
 
     func run() async throws {
@@ -88,6 +104,7 @@ struct NodeCommand: AsyncParsableCommand {
         configuration.kubernetesAPIServer = kubernetesApiServer
         configuration.metricsPort = metricsPort
         configuration.threads = threads
+        if let bfdInterval { configuration.probing.interval = UInt64(bfdInterval) * 1_000_000 }
         configuration.joinsSegments = largeSegments
         configuration.certificateLifetime = certificateSeconds
         configuration.keptSnapshots = keepSnapshots
@@ -122,6 +139,9 @@ struct NodeCommand: AsyncParsableCommand {
         if case .restart(let outdated) = ending, !signal.hasCome { try startAgain(after: outdated) }
     }
 }
+
+/// For nodes whose options can't be chosen, such as those of a lab.
+private let bfdIntervalVariable = "SELVAGE_PROBE_MILLISECONDS"
 
 private enum StopReason {
     case signal

@@ -195,6 +195,13 @@ void cl_run_on(int processor)
     sched_setaffinity(0, sizeof one, &one);
 }
 
+void cl_raise_priority(void)
+{
+    // Open vSwitch's daemon has the same nice value, and the service's LimitNICE allows it. On Linux, each thread has its own.
+    const int wanted = -10;
+    if (getpriority(PRIO_PROCESS, 0) > wanted) setpriority(PRIO_PROCESS, 0, wanted);
+}
+
 void cl_run_soon(void)
 {
     // struct sched_attr of linux/sched/types.h, which glibc of Debian 12 does not have. Kernels before 6.12 take no notice.

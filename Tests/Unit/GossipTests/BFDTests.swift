@@ -19,6 +19,9 @@ private struct SessionPath {
     /// Ends that what is sent to is lost.
     var deaf: Set<Int> = []
     var changes: [(at: UInt64, end: Int, state: PathState)] = []
+    var confirmations: [(at: UInt64, end: Int)] = []
+    /// The times until which the ends don't run. Their packets wait meanwhile.
+    var pausedUntil: [UInt64] = [0, 0]
     /// When packets went, by end.
     var departures: [[UInt64]] = [[], []]
 
@@ -38,11 +41,13 @@ private struct SessionPath {
         for effect in effects {
             switch effect {
             case .changed(_, let state): changes.append((now, end, state))
+            case .confirmed: confirmations.append((now, end))
             case .send(_, let packet):
                 departures[end].append(now)
                 #expect((try? BFDPacket(reading: packet.bytes)) == packet)
                 if deaf.contains(1 - end) || Double.random(in: 0..<1, using: &random) < loss { continue }
-                sky.append((now + UInt64.random(in: 1...delay, using: &random), 1 - end, packet))
+                sky.append(
+                    (max(now + UInt64.random(in: 1...delay, using: &random), pausedUntil[1 - end]), 1 - end, packet))
             }
         }
     }
@@ -51,18 +56,33 @@ private struct SessionPath {
         let until = now + time
         while true {
             let arrival = sky.indices.min { sky[$0].at < sky[$1].at }
-            let due = min(max(now, min(ends[0].nextDue, ends[1].nextDue)), arrival.map { sky[$0].at } ?? .max)
+            let due = min(max(now, min(nextDue(of: 0), nextDue(of: 1))), arrival.map { sky[$0].at } ?? .max)
             if due > until { break }
             now = max(now, due)
             if let arrival, sky[arrival].at <= now {
                 let one = sky.remove(at: arrival)
                 act(one.to, ends[one.to].receive(one.packet, on: 7, now: now))
             }
-            for end in 0...1 where ends[end].nextDue <= now { act(end, ends[end].tick(now: now)) }
+            for end in 0...1 where nextDue(of: end) <= now { act(end, ends[end].tick(now: now)) }
         }
         now = until
     }
 
+    private func nextDue(of end: Int) -> UInt64 { max(ends[end].nextDue, pausedUntil[end]) }
+
+    mutating func pause(_ end: Int, for time: UInt64) {
+        pausedUntil[end] = now + time
+        for index in sky.indices where sky[index].to == end { sky[index].at = now + time }
+        run(for: time - 1)
+    }
+
+    mutating func loseAll(for time: UInt64) {
+        deaf = [0, 1]
+        run(for: time)
+        deaf = []
+    }
+
+    var detectionTimes: [UInt64] { ends.map { $0.statuses[0].detectionTime } }
     var states: [PathState] { ends.map { $0.statuses[0].state } }
 }
 
@@ -100,11 +120,92 @@ private struct SessionPath {
         var way = SessionPath(seed: SeededRandom.seed)
         way.run(for: 2 * second)
         way.deaf = [0, 1]
-        for _ in 0..<4 {
+        for _ in 0..<20 {
             way.now += 200 * millisecond
             way.run(for: 0)
         }
         #expect(way.states == [.down, .down], "seed \(SeededRandom.seed)")
+    }
+
+    @Test(arguments: [false, true]) func `an end that has stalled blames nobody`(losesBacklog: Bool) {
+        for round in 0..<100 as Range<UInt64> {
+            var way = SessionPath(seed: SeededRandom.seed &+ round)
+            way.run(for: 2 * second + UInt64.random(in: 0...second, using: &way.random))
+            way.changes = []
+            way.deaf = losesBacklog ? [0] : []
+            way.pause(0, for: UInt64.random(in: 300 * millisecond...20 * second, using: &way.random))
+            way.deaf = []
+            way.run(for: 3 * second)
+            #expect(way.states == [.up, .up], "seed \(SeededRandom.seed &+ round)")
+            #expect(Set(way.changes.map(\.end)) == [1], "seed \(SeededRandom.seed &+ round)")
+        }
+    }
+
+    @Test(arguments: [[0], [1], [0, 1]] as [Set<Int>])
+    func `an end that has stalled still finds a path that failed meanwhile`(deaf: Set<Int>) {
+        var way = SessionPath(seed: SeededRandom.seed)
+        way.run(for: 2 * second)
+        way.deaf = deaf
+        way.pause(0, for: 30 * second)
+        way.run(for: 2500 * millisecond)
+        #expect(way.states == [.down, .down])
+        // Its own stall doesn't count toward the confirmation.
+        #expect(way.confirmations.map(\.end) == [1])
+        way.run(for: 10 * second)
+        #expect(way.confirmations.map(\.end) == [1, 0])
+    }
+
+    @Test func `a failure is confirmed after ten seconds, and eight seconds of loss aren't`() {
+        for round in 0..<50 as Range<UInt64> {
+            var way = SessionPath(seed: SeededRandom.seed &+ round)
+            way.run(for: 2 * second)
+            way.loseAll(for: 8 * second)
+            way.run(for: 3 * second)
+            #expect(way.states == [.up, .up] && way.confirmations.isEmpty, "seed \(SeededRandom.seed &+ round)")
+            way.loseAll(for: 10_300 * millisecond)
+            #expect(way.confirmations.count == 2 && way.ends[0].statuses[0].isFailureConfirmed)
+            way.run(for: 2 * second)
+            #expect(!way.ends[0].statuses[0].isFailureConfirmed)
+        }
+    }
+
+    @Test func `a path that flaps gets longer timers for five minutes, but stays under a second`() {
+        var way = SessionPath(seed: SeededRandom.seed)
+        way.run(for: 2 * second)
+        for (loss, expected) in [(400, 240), (400, 480), (700, 960), (1100, 960)] as [(UInt64, UInt64)] {
+            way.loseAll(for: loss * millisecond)
+            way.run(for: 5 * second)
+            #expect(way.detectionTimes == [expected * millisecond, expected * millisecond])
+        }
+        way.changes = []
+        way.loseAll(for: 700 * millisecond)
+        way.run(for: 300 * second)
+        #expect(way.changes.isEmpty && way.detectionTimes == [240 * millisecond, 240 * millisecond])
+    }
+
+    @Test func `restarts and long outages are no flaps`() {
+        var way = SessionPath(seed: SeededRandom.seed)
+        for _ in 0..<3 {
+            way.run(for: 3 * second)
+            way.restart(1)
+            way.run(for: 3 * second)
+            way.loseAll(for: 3 * second)
+        }
+        way.run(for: 3 * second)
+        #expect(way.detectionTimes == [240 * millisecond, 240 * millisecond])
+    }
+
+    @Test func `an end that is late asks for more time before its path fails`() {
+        var way = SessionPath(seed: SeededRandom.seed)
+        way.run(for: 2 * second)
+        way.changes = []
+        for delay in [150, 250, 600] as [UInt64] {
+            way.pause(0, for: delay * millisecond)
+            way.run(for: second)
+        }
+        #expect(way.changes.isEmpty && way.detectionTimes == [240 * millisecond, 960 * millisecond])
+        way.run(for: 61 * second)
+        #expect(way.detectionTimes == [240 * millisecond, 240 * millisecond])
     }
 
     @Test func `one in fifty packets may be lost`() {

@@ -160,4 +160,12 @@ private let second: UInt64 = 1_000_000_000
         #expect(village.messages <= 64 * 11 * 2 + 64)
         #expect(village.changes.isEmpty)
     }
+
+    @Test func `a node that has stalled suspects nobody for it`() {
+        var node = Membership(own: PeerID(1), epoch: 1, seed: SeededRandom.seed)
+        node.setMembers([PeerID(1): 1, PeerID(2): 1], now: 1)
+        #expect(!node.tick(now: 1).isEmpty)
+        let effects = node.tick(now: 8_000_000_000)
+        #expect(!effects.contains(.changed(PeerID(2), .suspect)))
+    }
 }

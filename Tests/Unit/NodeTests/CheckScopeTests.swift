@@ -27,21 +27,31 @@ struct CheckScopeTests {
         var scope = CheckScope()
         scope.update(checker: "h2", beside(.up), isStale: true, now: 0)
         #expect(scope.members == .nobody)
-        for time in [second, 3 * second] { scope.update(checker: "h2", beside(.down), isStale: true, now: time) }
-        scope.update(checker: "h2", beside(.up), isStale: true, now: 4 * second)
+        for time in [second, 11 * second] { scope.update(checker: "h2", beside(.down), isStale: true, now: time) }
+        scope.update(checker: "h2", beside(.up), isStale: true, now: 12 * second)
         #expect(scope.members == .own)
-        scope.update(checker: "h2", beside(.up, leader: true), now: 5 * second)
+        scope.update(checker: "h2", beside(.up, leader: true), now: 13 * second)
         #expect(scope.members == .nobody)
+    }
+
+    @Test(arguments: [PeerView.Contact.silent, .stopped])
+    func `after a brief outage, only the port of a stopped node may have moved`(contact: PeerView.Contact) {
+        var scope = CheckScope()
+        for time in [0, 8 * second] { scope.update(checker: "h2", beside(.down, contact), isStale: true, now: time) }
+        scope.update(checker: "h2", beside(.up), isStale: true, now: 9 * second)
+        #expect(scope.members == (contact == .stopped ? .own : .nobody))
     }
 
     @Test func `a host counts as stopped only when its restart takes too long`() {
         var hosts = StoppedHosts()
         let away = beside(.unknown, .stopped)
         let steps = [
-            (away, 0), (away, 1), (beside(.up), 2), (away, 3), (away, 5), (beside(.unknown, .answers(nil)), 6),
+            (away, 0), (away, 1), (beside(.up), 2), (away, 3), (away, 5), (away, 13),
+            (beside(.unknown, .answers(nil)), 14),
         ]
         let found = steps.map { view, time in hosts.update(view, now: UInt64(time) * second) }
-        #expect(found == [[], [], [], [], ["h2"], []])
+        #expect(found.map(\.all) == [[], [], [], [], ["h2"], ["h2"], []])
+        #expect(found.map(\.forLong) == [[], [], [], [], [], ["h2"], []])
     }
 
     @Test func `the checking host needs a leader to begin, but not to go on`() {

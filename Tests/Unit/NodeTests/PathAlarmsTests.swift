@@ -17,7 +17,7 @@ import Wire
             host: "h2", encapsulation: encapsulation, local: IPAddress(IPv4Address(bits: 0xc000_0201)),
             remote: IPAddress(IPv4Address(bits: 0xc000_0202)), state: state, seconds: seconds, failures: 0,
             detectionSeconds: 0, sent: 0, received: 0, underlayMTU: 1500, silenceSeconds: silence,
-            fullSizeSilenceSeconds: fullSizeSilence)
+            fullSizeSilenceSeconds: fullSizeSilence, outageSeconds: state == .up ? 0 : seconds)
     }
 
     private func text(_ tunnels: TunnelReport..., isAnswering: Bool = false, isRaised: Bool = false) -> String {
@@ -26,7 +26,7 @@ import Wire
     }
 
     @Test func `short failures and restarts raise no alarm, and don't end one`() {
-        for brief in [tunnel(.down, for: 2), tunnel(.unknown, for: 4)] {
+        for brief in [tunnel(.down, for: 4), tunnel(.unknown, for: 4)] {
             #expect(text(brief).isEmpty && !text(brief, isRaised: true).isEmpty)
         }
         #expect(text(tunnel(.up, fullSizeSilence: 3), isRaised: true).isEmpty)

@@ -60,6 +60,22 @@ import Wire
         #expect(servers(host, IPProtocol.udp, port: 5000) == ["10.0.1.11"])
     }
 
+    @Test func `a suspected host gets no new connections, but keeps its UDP sessions`() throws {
+        let host = try host("{ members: [10.0.1.11, 10.0.1.12, 10.0.2.22] }")
+        #expect(servers(host, IPProtocol.udp, port: 5000).count == 3)
+        host.state.suspected.withLock { $0 = [.host("h2")] }
+        #expect(servers(host, IPProtocol.udp, port: 5000).count == 3)
+        #expect(servers(host, IPProtocol.udp, port: 5001) == ["10.0.1.11"])
+        #expect(servers(host, port: 5001) == ["10.0.1.11"])
+    }
+
+    @Test func `a suspected host keeps the clients that have an affinity to it`() throws {
+        let host = try host("{ persistence: 60, members: [10.0.1.11, 10.0.1.12, 10.0.2.22] }")
+        #expect(servers(host, port: 5000).count == 3)
+        host.state.suspected.withLock { $0 = [.host("h2")] }
+        #expect(servers(host, port: 5001).count == 3)
+    }
+
     @Test func `they get connections if there is no other member`() throws {
         let host = try host("{ members: [10.0.1.12, { address: 10.0.1.11, state: drain }] }")
         host.state.dead.withLock { $0 = [.host("h2")] }

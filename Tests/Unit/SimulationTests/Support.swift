@@ -195,7 +195,10 @@ final class TableState: FlowStateView {
 
     /// Hosts where nothing arrives.
     let dead = Mutex<Set<Tag>>([])
-    func canReach(_ host: Tag) -> Bool { !dead.withLock { $0.contains(host) } }
+    /// The same, but their failure isn't confirmed.
+    let suspected = Mutex<Set<Tag>>([])
+    func canReach(_ host: Tag) -> Bool { !hasFailed(host) && !suspected.withLock { $0.contains(host) } }
+    func hasFailed(_ host: Tag) -> Bool { dead.withLock { $0.contains(host) } }
 
     private struct Fragment: Hashable {
         var name: FragmentName

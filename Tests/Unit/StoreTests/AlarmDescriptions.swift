@@ -188,6 +188,15 @@ extension Alarm.Kind {
             * **Action:** [Report the crash](../how-to/troubleshooting.md#a-node-crashes). To clear the alarm, delete the \
             file `crashes` in the node's data directory. The metric then starts from 0 at the node's next start.
             """
+        case .stall:
+            """
+            * **Cause:** The node's packet thread was stalled for a total of 2 seconds within a minute. Only stalls of \
+            more than 0.2 seconds count. The alarm clears after a minute without one.
+            * **Impact:** New flows are delayed, and with the userspace datapath, all packets. Other hosts may briefly \
+            [suspect this host](../concepts/guarantees.md#busy-and-silent-hosts).
+            * **Action:** Check the host for CPU overload and swapping, and the node's service or pod for a CPU limit. \
+            If the host is a VM, check whether it is paused for snapshots, or loses CPU time to other VMs.
+            """
         case .job:
             """
             * **Cause:** A background [controller](../how-to/monitoring.md) (a reconciliation loop in the node) fails \
@@ -298,8 +307,8 @@ extension Alarm.Kind {
             """
         case .tunnels:
             """
-            * **Cause:** A tunnel to another host has been down for 3 seconds in either direction, the remote node has \
-            been stopped for 5 seconds, or the tunnel has passed small probes but lost full-size probes for 6 seconds.
+            * **Cause:** A tunnel to another host has been down in either direction for 5 seconds, the remote node has \
+            been stopped for as long, or the tunnel has passed small probes but lost full-size probes for 6 seconds.
             * **Impact:** Traffic to that host fails unless a tunnel over another NIC works. Load balancers use \
             backends on other hosts. If the remote host is up but its node is stopped, new connections to its \
             workloads may fail. If only full-size probes are lost, the MTU is too low, and small packets still pass.

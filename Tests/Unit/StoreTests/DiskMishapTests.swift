@@ -184,7 +184,7 @@ import Topology
         #expect(stuck?.round == 7 && stuck?.shortfall.isDown == false)
         #expect(firstFinding(answers: false) { _, _ in }?.shortfall.cause.contains("large packets") == true)
         let down = firstFinding { sighting, _ in sighting.isHeard = false }
-        #expect(down?.round == 3 && down?.shortfall.isDown == true)
+        #expect(down?.round == 5 && down?.shortfall.isDown == true)
     }
 
     @Test func `a new leader keeps the findings of the old one until the member answers`() {

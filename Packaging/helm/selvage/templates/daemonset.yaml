@@ -53,6 +53,9 @@ spec:
             - --
             - --datapath={{ .Values.datapath }}
             - --log-level={{ .Values.logLevel }}
+            {{- with .Values.bfdInterval }}
+            - --bfd-interval={{ int . }}
+            {{- end }}
             {{- with (.Values.metrics).port }}
             - --metrics-port={{ int . }}
             {{- end }}

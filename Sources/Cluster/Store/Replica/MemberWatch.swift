@@ -17,7 +17,7 @@ struct MemberWatch {
     }
 
     /// Consecutive rounds after which a member counts as down, as stuck, and as cut off from large packets.
-    static let silentRounds = 3
+    static let silentRounds = 5
     static let stuckRounds = 5
     static let unansweredRounds = 7
 

@@ -10,6 +10,8 @@ package struct LinkFailure: Sendable, Equatable, CustomStringConvertible {
     package enum Kind: Sendable, Equatable {
         /// The peer's host is up, but nothing listens on the port.
         case notListening
+        /// The peer's host doesn't reply to connection attempts.
+        case hostSilent
         /// The peer is running, and refuses this node.
         case refused(PeerRefusal)
         case other
@@ -26,9 +28,13 @@ package struct LinkFailure: Sendable, Equatable, CustomStringConvertible {
     }
 
     init(_ error: any Error, connectingTo target: (host: String, port: Int)) {
-        self.init(
-            "\(target.host):\(target.port): \(connectionFailure(error))",
-            kind: (underlyingError(error) as? IOError)?.errnoCode == ECONNREFUSED ? .notListening : .other)
+        let cause = underlyingError(error)
+        var kind = Kind.other
+        if case ChannelError.connectTimeout = cause { kind = .hostSilent }
+        if let code = (cause as? IOError)?.errnoCode {
+            kind = code == ECONNREFUSED ? .notListening : code == EHOSTUNREACH ? .hostSilent : .other
+        }
+        self.init("\(target.host):\(target.port): \(connectionFailure(error))", kind: kind)
     }
 
     package var refusal: PeerRefusal? { if case .refused(let refusal) = kind { refusal } else { nil } }

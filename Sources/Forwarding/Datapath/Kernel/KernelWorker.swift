@@ -97,7 +97,7 @@ final class KernelWorker: DatapathThread, @unchecked Sendable {  // other thread
     // MARK: - The loop
 
     func run() {
-
+        cl_raise_priority()
         while !isStopping.load(ordering: .relaxed) {
             var polls = [
                 pollfd(fd: upcallSocket.descriptor, events: Int16(POLLIN), revents: 0),

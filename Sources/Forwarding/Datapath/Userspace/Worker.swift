@@ -187,6 +187,7 @@ final class Worker: DatapathThread, @unchecked Sendable {  // others use only `m
         var schedule = WakeSchedule()
         var nextSample: UInt64 = 0
         var nextLook: UInt64 = 0
+        cl_raise_priority()
         cl_run_soon()
         var locality = Locality()
         var (wakes, packets) = (0, 0)

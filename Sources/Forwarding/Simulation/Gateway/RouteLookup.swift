@@ -51,7 +51,7 @@ extension Simulator {
         guard let index = fabric.port(nextHop.port)?.value else { return nil }
         let port = portRecords[Int(index)]
         guard port.isRouter, port.companion >= 0, port.isEnabled, routerRecords[Int(port.device)].tag == router.tag,
-            current.skippedRoutes < 0 || isHostReachable(of: port)
+            isHostUsable(of: port)
         else { return nil }
         return index
     }

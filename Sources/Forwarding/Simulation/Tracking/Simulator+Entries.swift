@@ -29,6 +29,17 @@ extension Simulator {
     package mutating func path(
         of tuple: ConnectionTuple, translated: ConnectionTuple, _ label: TrackingLabel, from port: PortIndex
     ) -> EntryRoute {
+        let route = walkEntry(tuple, translated: translated, label, from: port)
+        guard case .retargeted(nil) = route else { return route }
+        // A lent port belongs to the SNAT address of one uplink, whose host may only be suspected.
+        avoidedHosts = .failed
+        defer { avoidedHosts = .unreachable }
+        return walkEntry(tuple, translated: translated, label, from: port)
+    }
+
+    private mutating func walkEntry(
+        _ tuple: ConnectionTuple, translated: ConnectionTuple, _ label: TrackingLabel, from port: PortIndex
+    ) -> EntryRoute {
         let request = SimulatedPacket(FlowKey(tuple, from: label.clientMAC, to: label.nextHopMAC))
         if label.isReservation {
             walk(request, at: port)

@@ -70,17 +70,23 @@ extension Simulator {
             }
             fallBackToRows(packet, at: port)
             verdict.obstacle = obstacle
+            // The revalidation of a reply's flow would otherwise come before the rows that replace the edge's entry.
+            if obstacle == .lostEdge { avoidFlowWithoutNAT(packet.key) }
         } else if packet.key.trackingMatch == nil, mayBeUnconfirmedReply(packet.key, at: port) || meetsLoan(packet.key)
         {
             begin(packet)
             if !attemptUnconfirmedReply(packet, at: port, zone) { fallBackToRows(packet, at: port) }
         } else {
             walk(packet, at: port)
-            // A flow would send the replies of the tuple's next connection on without NAT, until its rows arrive.
-            if packet.key.trackingMatch?.isReply == true, verdict.translations.isEmpty, !verdict.outputs.isEmpty {
-                for case .translation in verdict.missed { verdict.isCacheable = false }
-            }
+            // The tuple's next connection may have NAT.
+            avoidFlowWithoutNAT(packet.key)
         }
+    }
+
+    /// Keeps a flow from sending replies on without NAT, until their rows arrive.
+    private mutating func avoidFlowWithoutNAT(_ key: FlowKey) {
+        guard key.trackingMatch?.isReply == true, verdict.translations.isEmpty, !verdict.outputs.isEmpty else { return }
+        for case .translation in verdict.missed { verdict.isCacheable = false }
     }
 
     /// Whether a zone that is being restored may yet get another entry for a packet.

@@ -104,7 +104,7 @@ extension Simulator {
             if assumed != nil { depend(on: .affinity(of: key.ipSource, pool: own)) }
             if let known = state.member(of: key.ipSource, pool: own), let member = pool.member(known),
                 member.state != .down,
-                member.isLocal || pool.locality != .require, isHealthy(member, pool, own, place)
+                member.isLocal || pool.locality != .require, isHealthy(member, pool, own, place, tie: .affinity)
             {
                 return (member, "session persistence")
             }
@@ -145,12 +145,12 @@ extension Simulator {
 
     /// Whether a member has passed its checks, and its host answers.
     mutating func isHealthy(
-        _ member: MemberRecord, _ pool: PoolView, _ own: Tag, _ place: FilterContext, countsStopped: Bool = true
+        _ member: MemberRecord, _ pool: PoolView, _ own: Tag, _ place: FilterContext, tie: MemberTie = .none
     ) -> Bool {
         if pool.isMonitored, assumed != nil { depend(on: .health(of: member.identity, pool: own)) }
         if pool.isMonitored, state.health(of: member.identity, pool: own)?.isUp == false { return false }
         return current.translating.acceptedMembers == .lost
-            || availability(of: member, from: place.inPort, countsStopped: countsStopped)
+            || availability(of: member, from: place.inPort, tie: tie)
                 <= current.translating.acceptedMembers
     }
 

@@ -13,20 +13,28 @@ enum MemberAvailability: Comparable {
     case lost
 }
 
+/// What ties a packet to a pool member. The stronger the tie, the more evidence it takes to leave that member.
+enum MemberTie {
+    /// A new connection avoids a host at the first suspicion.
+    case none
+    /// A client with session affinity stays until the host's failure is confirmed, or its node has been stopped as long.
+    case affinity
+    /// An open UDP session also outlasts a migration, a restart and maintenance.
+    case session
+}
+
 /// The hosts of pool members. Hosts learn within a fraction of a second that another one is lost, health checks take
 /// seconds, and not every pool has them.
 extension Simulator {
     /// Maximum number of routers between a virtual address and a member whose host is looked for.
     private static let routersToMember = 4
 
-    /// - Parameters:
-    ///   - port: any port of the router that has the VIP.
-    ///   - countsStopped: whether to count what may be a migration, a restart or maintenance, which open UDP sessions outlast.
-    mutating func availability(of member: MemberRecord, from port: Int32, countsStopped: Bool) -> MemberAvailability {
+    /// - Parameter port: any port of the router that has the VIP.
+    mutating func availability(of member: MemberRecord, from port: Int32, tie: MemberTie) -> MemberAvailability {
         let index = exit(to: member.address, from: port)
         guard index >= 0 else { return .ready }
         let exit = portRecords[Int(index)]
-        let isPlanned = countsStopped && choices == nil
+        let isPlanned = tie != .session && choices == nil
         if isPlanned {
             depend(on: exit.tag)
             depend(on: .service(at: exit.tag))
@@ -36,11 +44,19 @@ extension Simulator {
         let host = fabric.hosts[Int(exit.host)]
         if exit.attachment == .remote {
             depend(on: .path(host: host.tag))
-            if !state.canReach(host.tag) || countsStopped && state.isStopped(host.tag) { return .lost }
+            if isLost(host.tag, for: tie) { return .lost }
         }
         guard isPlanned else { return .ready }
         depend(on: host.tag)
         return host.isDrained ? .drained : .ready
+    }
+
+    private func isLost(_ host: Tag, for tie: MemberTie) -> Bool {
+        switch tie {
+        case .none: !state.canReach(host) || state.isStopped(host)
+        case .affinity: state.hasFailed(host) || state.isStoppedForLong(host)
+        case .session: state.hasFailed(host)
+        }
     }
 
     /// The only bound port by which a router's packets to an address leave; -1: it isn't known, or there are several.

@@ -89,10 +89,8 @@ extension Simulator {
     mutating func takesPackets(_ member: MemberRecord, _ pool: PoolView, _ place: FilterContext) -> Bool {
         let own = Tag.balance(pool.tag, zone: place.device)
         if pool.isMonitored { depend(on: .health(of: member.identity, pool: own)) }
-        // A node's restart must not move UDP sessions. If it stays away, its tunnels go down.
-        let isServing =
-            member.state != .down
-            && isHealthy(member, pool, own, place, countsStopped: key.ipProtocol != IPProtocol.udp)
+        let tie: MemberTie = key.ipProtocol == IPProtocol.udp ? .session : pool.persistence > 0 ? .affinity : .none
+        let isServing = member.state != .down && isHealthy(member, pool, own, place, tie: tie)
         // The next packet may open a new association.
         if !isServing, key.ipProtocol == IPProtocol.sctp { verdict.isCacheable = false }
         return isServing

@@ -99,7 +99,7 @@ extension Agent {
     /// A topology with only the hosts, pool members and learned routes that work now.
     func withoutFailures(_ configured: Topology) -> Topology {
         var topology = forAnalysis(withCurrentMembers(configured))
-        let dead = Set(reach().dead.flatMap { topology.ports.bound(to: $0).values.joined() })
+        let dead = Set(hostsWarrantingAlarms().flatMap { topology.ports.bound(to: $0).values.joined() })
         for path in dead { topology.ports[path]?.isEnabled = false }
         for var pool in topology.pools.monitored.values {
             let routers = topology.routers.values.filter { topology.balances($0, pool.path) }

@@ -230,7 +230,7 @@ final class FlowStateService: NodeService, ReplicationSource {
     var controllers: [Controller] {
         [
             // On a thread, because host names may be resolved.
-            Controller("peers", on: [.clusterChanged, .detoursChanged, Self.greeted], thread: worker) { [self] pass in
+            Controller("peers", on: [.clusterChanged, .reachChanged, Self.greeted], thread: worker) { [self] pass in
                 pass.pollCluster()
                 follow(replica.state)
             },

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Gossip
 import Topology
 
 /// Decides which members of a router's pools a host checks.
@@ -12,7 +13,11 @@ package struct CheckScope: Sendable {
     package private(set) var members = Members.nobody
     /// Start of the wait for a leader or for the port's host, monotonic nanoseconds.
     private var waitingSince: UInt64?
+    /// Whether the port's host was lost in a way that makes a leader move the port.
+    private var mayHaveMoved = false
 
+    /// A little less than the time after which the leader moves the port of a silent host.
+    private static let moveTime = PathMonitor<Int>.confirmationTime - 1_000_000_000
     /// Time that a leader has to appear, or to move the port.
     private static let patience: UInt64 = 1_500_000_000
 
@@ -31,15 +36,20 @@ package struct CheckScope: Sendable {
         if checker == nil, view.hasLeader || members == .all {
             members = .all
             waitingSince = nil
+            mayHaveMoved = false
             return
         }
-        if let checker, view.peers[checker]?.isLost != true, !(isStale && members == .own) {
+        if let checker, view.peers[checker]?.isLost != true, !(isStale && members == .own && mayHaveMoved) {
             members = .nobody
             waitingSince = nil
+            mayHaveMoved = false
             return
         }
         let since = waitingSince ?? now
         waitingSince = since
+        if now - since >= Self.moveTime || checker.map({ view.peers[$0]?.contact == .stopped }) != false {
+            mayHaveMoved = true
+        }
         members = now - since >= Self.patience ? .own : .nobody
     }
 

@@ -40,6 +40,8 @@ final class HealthCheckService: NodeService {
     private static let patience: UInt64 = 10_000_000_000
     /// Longest pause between two attempts to open a router's monitor.
     private static let longestPause = Duration.seconds(30)
+    /// Time after an interruption for which a member's host may still stand in for this one, and keep the replies. Nanoseconds.
+    private static let handBackTime: UInt64 = 500_000_000
     private static let retryDue = Trigger("health checks")
 
     init(
@@ -185,6 +187,7 @@ final class HealthCheckService: NodeService {
                 known: { [self] in
                     agent.state.health(of: $0.member.identity, pool: .balance($0.pool, router: router))
                 },
+                isExcused: { [self] in isExcused($0.member, behind: router, during: $1) },
                 report: { [self] in note($0, $1, isNews: $2, router) })
             // Clear the pools, so that the caller configures the new monitor.
             running.withLock { ($0.monitors[router], $0.pools[router]) = (monitor, nil) }
@@ -196,6 +199,12 @@ final class HealthCheckService: NodeService {
             }
             return nil
         }
+    }
+
+    /// Whether this node has stalled during a check, or the member's host was briefly silent. New connections avoid such a
+    /// host anyway, but a failed check would also move UDP sessions and affinities.
+    private func isExcused(_ member: PoolMember, behind router: DevicePath, during nanoseconds: UInt64) -> Bool {
+        agent.wasInterrupted(toward: agent.host(of: member, behind: router), within: nanoseconds + Self.handBackTime)
     }
 
     private func note(_ target: RouterMonitor.Target, _ health: MemberHealth, isNews: Bool, _ router: DevicePath) {
@@ -223,8 +232,9 @@ final class HealthCheckService: NodeService {
     // MARK: - Watching
 
     /// Keeps new connections from the members on these hosts.
-    private func avoid(_ hosts: Set<String>) {
-        let changed = agent.state.setStopped(Set(hosts.map(Wire.Tag.host)))
+    private func avoid(_ hosts: StoppedHosts.Finding) {
+        let changed = agent.state.setStopped(
+            Set(hosts.all.map(Wire.Tag.host)), forLong: Set(hosts.forLong.map(Wire.Tag.host)))
         if !changed.isEmpty { agent.stateChanged(Set(changed.map { .path(host: $0) })) }
     }
 

@@ -79,18 +79,22 @@ struct MonitorPortController: NodeService, Reconciler {
 }
 
 extension PeerMonitor {
-    /// Hosts that can run checks: membership doesn't consider them dead, and their tunnels work. Drained hosts come last.
+    /// Hosts that can run checks: their node runs, and their tunnels haven't failed. Drained hosts come last.
+    ///
+    /// A suspected host keeps its monitor ports, because the other hosts stand in for it meanwhile (``CheckScope``).
     func healthCheckHosts(_ state: ClusterState, _ flowState: FlowStateService) -> Set<String>? {
         let view = view
         if view.isUndecided, !state.topology.pools.isEmpty { return nil }
+        let down = agent.reach().dead
+        let suspected = down.filter { agent.isSuspected(host: $0) && view.peers[$0]?.contact != .stopped }
         // If only the leader's own tunnels are broken, the others know better.
         let connected = view.names { $0.standing?.hasTunnel == true }
-        if view.isIsolated, !connected.isEmpty { return connected }
-        let down = agent.reach().dead
-        var present: Set<String> = [agent.host]
+        if view.isIsolated, suspected.isEmpty, !connected.isEmpty { return connected }
+        var present = suspected.union([agent.host])
         for record in state.nodes.values where record.id != replica.id && !down.contains(record.name) {
-            let heard = flowState.membership.withLock { $0.state(of: PeerID(record.id.value))?.state }
-            if let heard, heard <= .suspect { present.insert(record.name) }
+            // After a pause, the tunnel is up before membership has revived the node.
+            let heard = flowState.membership.withLock { $0.state(of: PeerID(record.id.value))?.state } ?? .dead
+            if view.peers[record.name]?.tunnel == .up || heard <= .suspect { present.insert(record.name) }
         }
         // A node without tunnels reaches no member on another host.
         let forwarding = present.filter { state.topology.hosts[$0]?.tunnelAddresses.isEmpty == false }

@@ -18,7 +18,7 @@ extension Agent {
     func frontendAlarms(_ stored: Topology) -> [Alarm] {
         let (inForce, downPorts) = (topology, downPorts)
         let failures = Failures(
-            hosts: reach().dead, addresses: addresses(of: downPorts)
+            hosts: hostsWarrantingAlarms(), addresses: addresses(of: downPorts)
         )
         // Each cause, with the names of the frontends that it affects. Subjects begin with the tenant that may see them.
         var unserved: [Alarm: Set<String>] = [:]

@@ -30,6 +30,13 @@ extension NodeReports {
             "selvage_node_uptime_seconds_total", "Seconds since the node started.",
             [.init(uptimeSeconds)])
         text.counter("selvage_node_crashes_total", "Times that the node has crashed on this host.", UInt64(crashes))
+        let stalls = agent.stalls
+        text.counter(
+            "selvage_node_stalls_total", "Times that the node's packet thread was more than 0.2 seconds late.",
+            stalls.count)
+        text.counter(
+            "selvage_node_stall_seconds_total", "Total duration of the node's stalls.",
+            [.init(Double(stalls.total) / 1e9)])
         text.gauge("selvage_topology_revision", "Revision of the topology in use on this host.", revision)
         text.counter(
             "selvage_errors_total", "Operations that failed on this host. The log has samples of each kind.",

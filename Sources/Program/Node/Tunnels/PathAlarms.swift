@@ -18,10 +18,6 @@ package struct PathAlarms {
     /// Set if the node connects from another address than its recorded one, and doesn't reply at that.
     package var moved: (from: IPAddress, to: IPAddress)?
 
-    /// Time for which a tunnel is down before the alarm. By then it is known whether the host's node still answers.
-    private static let downSeconds = 3.0
-    /// Time for which a node may stop without an alarm, as for a restart.
-    private static let stoppedSeconds = 5.0
     /// Time within which probes count as arriving. A tunnel that is down has one a second.
     private static let probeSeconds = 2.5
     /// Time without any full-size probe before the alarm. One is sent each second.
@@ -35,10 +31,7 @@ package struct PathAlarms {
 
     /// - Parameter isRaised: whether the host has this alarm. It then lasts until the tunnels work.
     package func tunnelAlarm(isRaised: Bool) -> Alarm? {
-        let broken = tunnels.first { tunnel in
-            let patience = tunnel.state == .down ? Self.downSeconds : Self.stoppedSeconds
-            return tunnel.state != .up && (isRaised || tunnel.seconds >= patience)
-        }
+        let broken = tunnels.first { $0.state != .up && (isRaised || $0.warrantsAlarm) }
         if let broken { return alarm(for: broken) }
         guard let narrow = tunnels.first(where: { $0.fullSizeSilenceSeconds ?? 0 >= Self.fullSizeSeconds }) else {
             return nil

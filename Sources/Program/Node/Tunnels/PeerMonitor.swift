@@ -51,7 +51,7 @@ final class PeerMonitor: NodeService {
 
     var controllers: [Controller] {
         [
-            Controller("peer-view") { [self] pass in
+            Controller("peer-view", on: [.reachChanged]) { [self] pass in
                 look()
                 pass.period = replica.withState { state in
                     if !state.topology.ports.uplinks.isEmpty { return Self.uplinkInterval }
@@ -123,20 +123,24 @@ final class PeerMonitor: NodeService {
 
     /// Asks a node again and again, until the task is cancelled.
     private func inquire(_ id: NodeID, firstTimeout: Duration) async {
-        var isFirst = true
+        var last = PeerView.Contact.pending
         while !Task.isCancelled {
-            let contact = await ask(id, until: .now + (isFirst ? firstTimeout : Self.timeout))
+            let isFirst = last == .pending
+            let contact = await ask(id, until: .now + (isFirst ? firstTimeout : Self.timeout), last: last)
             watched.withLock { watched in
                 // Tasks are cancelled under this lock, so the inquiry is still this task's.
                 if !Task.isCancelled { watched.inquiries[id]?.contact = contact }
             }
             look()
-            if !isFirst || contact != .silent { try? await Task.sleep(for: Self.pause) }
-            isFirst = false
+            // The transport spaces the attempts to reach a stopped node, and none may be missed.
+            if contact != .stopped, !isFirst || contact != .silent { try? await Task.sleep(for: Self.pause) }
+            last = contact
         }
     }
 
-    private func ask(_ id: NodeID, until deadline: ContinuousClock.Instant) async -> PeerView.Contact {
+    private func ask(_ id: NodeID, until deadline: ContinuousClock.Instant, last: PeerView.Contact) async
+        -> PeerView.Contact
+    {
         while case let left = deadline - .now, left > .zero, !Task.isCancelled {
             do {
                 return .answers(try await rpc.call(id, PeerCalls.standing, (), timeout: left))
@@ -144,6 +148,9 @@ final class PeerMonitor: NodeService {
                 return .answers(nil)
             } catch StoreRefusal.unreachable(_, let failure) where failure.kind == .notListening {
                 return .stopped
+            } catch StoreRefusal.unreachable(_, let failure) where failure.kind == .hostSilent && last == .stopped {
+                // A kernel refuses connections however busy its host is.
+                return .silent
             } catch {
                 try? await Task.sleep(for: Self.retryPause)
             }

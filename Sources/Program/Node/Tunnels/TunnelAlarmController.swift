@@ -18,11 +18,16 @@ struct TunnelAlarmController: NodeService {
     let keys: TunnelKeyService
     let peerAddress: String
 
+    private static let recoveryNanoseconds: UInt64 = 2_000_000_000
+
     var controllers: [Controller] {
         [Controller("tunnel-alarms", every: .seconds(1), reconcile).with(initialDelay: .seconds(1))]
     }
 
     private func reconcile(_: inout Pass) async throws {
+        // A node that has just stalled hasn't read what the others have sent meanwhile.
+        let stalled = agent.stalls.duration(within: Self.recoveryNanoseconds, now: monotonicNanoseconds())
+        guard stalled < Self.recoveryNanoseconds else { return }
         let state = replica.state
         let tunnels = Dictionary(grouping: agent.tunnels(), by: \.host)
         let streams = flowState.stream.statuses(now: monotonicNanoseconds())

@@ -68,7 +68,7 @@ final class VIPService: NodeService {
 
     var controllers: [Controller] {
         [
-            Controller("vips", on: [.publishedVIPsChanged]) { [self] pass in
+            Controller("vips", on: [.publishedVIPsChanged, .peerViewChanged]) { [self] pass in
                 // The keeper's own grace covers the first election.
                 earlierDaemon.withLock { $0 = nil }
                 let known = worker.withLock { $0 }

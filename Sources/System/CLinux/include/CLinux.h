@@ -225,6 +225,8 @@ int cl_current_processor(void);
 // Keeps the calling thread on a processor, if it is one that the thread may use; the other sets it free again.
 void cl_run_on(int processor);
 void cl_run_anywhere(void);
+// Lets the calling thread run before ordinary ones, if the process may raise priorities.
+void cl_raise_priority(void);
 // Asks for short turns on the processor, which begin soon: what a thread wants that is woken for one packet.
 void cl_run_soon(void);
 static inline void cl_prefetch_read(const void *address) { __builtin_prefetch(address); }
