@@ -29,8 +29,7 @@ SHARD ?=
 DATAPATH ?=
 # DATAPATH=kernel runs a suite or a lab in a guest with a complete kernel. The guest is slow, so SLOWNESS multiplies timeouts.
 ifeq ($(DATAPATH),kernel)
-# Under the load of a parity round or of Kubernetes, its nodes stall for longer than tunnel BFD would wait.
-GUEST = $(UML) -c -m 8G -t 86400 env SLOWNESS=4 $(if $(filter parity kubernetes,$@),SELVAGE_PROBE_MILLISECONDS=2000)
+GUEST = $(UML) -c -m 8G -t 86400 env SLOWNESS=4
 UML = Tests/System/Kernel/uml
 # The guest's CPU has no time left for Kubernetes' control plane.
 kubernetes: UML = Tests/System/Kubernetes/outside.py Tests/System/Kernel/uml -n guest

@@ -33,9 +33,9 @@ def test_further_seeds(model):
     search(model, SEED + SHORT_RUNS[model], max(1, ALL_RUNS[model] - SHORT_RUNS[model]))
 
 
-@mark.parametrize("mode", ["--dense", "--edges"])
+@mark.parametrize("mode", ["--dense", "--edges", "--stalls", "--stalls --edges"])
 def test_tracking_mode(mode):
-    simulate("tracking", mode, "--from", by_depth(1, SEED), "--seeds", by_depth(10, FLOW_SEEDS // 2))
+    simulate("tracking", *mode.split(), "--from", by_depth(1, SEED), "--seeds", by_depth(10, FLOW_SEEDS // 2))
 
 
 @mark.long

@@ -43,6 +43,7 @@ struct SimCommand: AsyncParsableCommand {
     var dense = false
     @Flag(help: "With --tracking: announced VIPs and three uplinks, whose clients change between edges.") var edges =
         false
+    @Flag(help: "With --tracking: paused and starved nodes, and brief total loss.") var stalls = false
 
     private var watched: (client: Int, port: UInt16)? {
         let parts = watch?.split(separator: ":") ?? []
@@ -60,6 +61,7 @@ struct SimCommand: AsyncParsableCommand {
             let world = TrackingWorld(
                 seed: seed, bug: bug, hasEdges: edges, isTelling: tells, say: say)
             world.isDense = dense
+            world.hasStalls = stalls
             world.watchedPort = watch.flatMap { UInt16($0) }
             return (world.live(), world.counts)
         }
@@ -126,7 +128,7 @@ struct SimCommand: AsyncParsableCommand {
         let found = await lives(fault, tellsCounts: true)
         for failure in found.prefix(5) {
             let kind = tracking ? " --tracking" : keys ? " --keys" : flows ? " --flows" : ""
-            let variants = (dense ? " --dense" : "") + (edges ? " --edges" : "")
+            let variants = (dense ? " --dense" : "") + (edges ? " --edges" : "") + (stalls ? " --stalls" : "")
             let mode = kind + variants + (hosts.map { " --hosts \($0)" } ?? "")
             print(
                 "seed \(failure.seed): \(failure.violation)\n    .build/release/selvage-sim\(mode) --replay \(failure.seed)"

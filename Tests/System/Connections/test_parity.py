@@ -17,7 +17,7 @@ from parity.overlay import SelvageSite
 from parity.plan import Plan
 from pytest import mark, param
 
-# Nodes that wait for a CPU take their tunnels for dead, and then really lose packets.
+# A round keeps all CPUs busy, and some rounds starve them.
 pytestmark = [mark.parity, mark.alone, mark.needs("root", "namespaces", "nft", "bird")]
 REPLAYED = os.environ.get("CASE")
 ROUNDS = [[Case.parse(REPLAYED)]] if REPLAYED else in_rounds(generate(SEED))

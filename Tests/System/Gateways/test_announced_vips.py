@@ -3,17 +3,20 @@
 import json
 import socket
 import subprocess
+import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
 from cluster import SLOWNESS
-from harness.lan import FAR, ROUTER, answers, host_address, sh, socket_at
+from harness.lan import FAR, ROUTER, answers, ask, host_address, sh, socket_at
 from harness.scripts import released_binary
 from harness.server_pool import PORT, ServerPool, exchange
 from harness.shop import TCP, UDP, address, both, upcalls
+from harness.stalls import total_loss
 from harness.waiting import wait_until
 from pytest import mark
+from timing import bound
 
 pytestmark = mark.cluster
 ON_LAN = {4: "192.0.2.100", 6: "2001:db8:2::100"}
@@ -114,6 +117,26 @@ def test_connections_follow_a_lan_vip(lan, event):
             subprocess.run(["ip", "link", "set", "to-n1", "up"], check=True)
             lan.start("n1")
         site.publish("n1")
+
+
+@mark.timing
+@mark.parametrize("stopped_seconds", [pytest.param(None, marks=mark.long), 0, pytest.param(1.5, marks=mark.long)])
+def test_a_lan_vip_leaves_a_silent_host(lan, stopped_seconds):
+    """A stopped node keeps its VIPs for a restart, but only while its host replies."""
+    site = Site(lan, ON_LAN, ["n1"])
+    site.publish("n1", "n2")
+    site.await_announcers("n1")
+    if stopped_seconds is not None:
+        node = lan.processes.pop("n1")
+        node.terminate()
+        node.wait()
+        time.sleep(stopped_seconds)
+    with total_loss("n1"):
+        silent_since = time.monotonic()
+        wait_until(lambda: ask(site.client, ON_LAN[4], 8080, TCP, 0, 0.05 * SLOWNESS), "a reply through n2", 30, pause=0)
+        seconds = time.monotonic() - silent_since
+    print(f"the VIP has moved after {seconds:.2f} s")
+    assert seconds < bound(2, 8 * SLOWNESS)
 
 
 @mark.long

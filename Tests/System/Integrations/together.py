@@ -84,8 +84,6 @@ def migrate_under_a_connection():
 
 
 def runtimes():
-    # With a nested guest, the hosts stall for longer than the default detection time of tunnel BFD.
-    each(lambda host: host.run("systemctl set-environment SELVAGE_PROBE_MILLISECONDS=2000"), hosts)
     found(hosts)
     n1.run("cat >/etc/containers/containers.conf", documented("how-to/containers.md", "toml"))
     n1.run("cat >/etc/cni/net.d/web.conflist", documented("how-to/containers.md", "json").replace('"bridge"', '"security": "www", "bridge"'))

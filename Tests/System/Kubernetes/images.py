@@ -30,10 +30,6 @@ def copy_image(image, target, change):
     return target
 
 
-def with_variable(image, name, value, target):
-    return copy_image(image, target, lambda _, __, configuration: configuration["config"].setdefault("Env", []).append(f"{name}={value}"))
-
-
 def with_binary(image, binary, target):
     """Adds a layer with a dynamically linked binary and its libraries. The image gets the binary's version as its tag."""
     layer = io.BytesIO()

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from api import SERVER, path
 from cluster import CRASHES, Cluster
-from images import with_binary, with_other_architecture, with_variable
+from images import with_binary, with_other_architecture
 from testbed import (
     NODES,
     POD_NETWORKS,
@@ -25,8 +25,6 @@ IMAGE = ROOT / ".build/image/selvage.tar"
 # On the loopback interface of the nodes' router.
 REGISTRY = "198.51.100.2:5000"
 SOCKET = "/run/selvage/selvage.sock"
-# Set in a guest, whose single CPU stalls nodes for longer than tunnel BFD would wait.
-BFD_INTERVAL = "SELVAGE_PROBE_MILLISECONDS"
 BALANCER_RANGES = ["192.0.2.100-192.0.2.110", "2001:db8::100-2001:db8::110"]
 
 
@@ -107,10 +105,7 @@ class Helm(WithSelvage):
 
     def install(self, binary, image=IMAGE, values=()):
         self.copy_binary(binary)
-        if interval := os.environ.get(BFD_INTERVAL):
-            self.import_image(with_variable(image, BFD_INTERVAL, interval, self.work / "selvage.tar"))
-        else:
-            self.import_image(shutil.copy(image, self.work / "selvage.tar"))
+        self.import_image(shutil.copy(image, self.work / "selvage.tar"))
         self.helm_install(*values)
 
     def helm_install(self, *values, chart=CHART, waits=True):

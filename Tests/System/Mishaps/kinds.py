@@ -1,6 +1,9 @@
 """The kinds of mishaps. Each draws its details, says what it takes from the cluster, and begins and ends in a lab."""
 
+import contextlib
 import time
+
+from harness.stalls import cpu_starvation
 
 DAY = 86400
 YEAR = 365 * DAY
@@ -347,6 +350,40 @@ class NewAddresses(Restarting):
         run.wait_until_green("after new addresses")
 
 
+class Pause(Crash):
+    """The nodes get no CPU time at all."""
+
+    def signal(self, run, name):
+        for host, process in self.processes.items():
+            run.lab.at(host, "kill", f"-{name}", process)
+
+    def begin(self, run):
+        self.processes = {host: run.lab.process(host) for host in self.hosts}
+        self.signal(run, "STOP")
+
+    def end(self, run):
+        self.signal(run, "CONT")
+
+
+class TotalLoss(Cut):
+    both_share = 1
+
+
+class Starvation(Mishap):
+    """Nothing may fail because of it."""
+
+    def __init__(self, random, layout):
+        self.load = contextlib.ExitStack()
+
+    def begin(self, run):
+        self.load.enter_context(cpu_starvation())
+
+    def end(self, run):
+        self.load.close()
+
+
+# These are too brief for a failure to be confirmed.
+STALLS = [Starvation, TotalLoss, Pause]
 KINDS = [
     Crash, Cut, ClosedUDP, FullDisk, ClockJump, Stop, ClosedTCP, HangingDisk, LongRest, DeadMembers, PowerCut,
     ClosedTunnel, Rollback, NewMAC, FlatBattery, StartWithFullDisk, SmallMTU, Clone, NewAddresses,

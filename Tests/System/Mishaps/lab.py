@@ -52,12 +52,16 @@ class Lab:
         finally:
             connection.close()
 
-    def stop(self, host):
-        """Stops a node as systemd does."""
+    def process(self, host):
+        """The process ID of a host's node."""
         status = self.request(host, "GET", "/v1/node/status", seconds=10)
         if not status:
             raise Broken(f"the node of {host} doesn't answer")
-        process = status["processID"]
+        return status["processID"]
+
+    def stop(self, host):
+        """Stops a node as systemd does."""
+        process = self.process(host)
         waiting = f"kill {process}; for _ in $(seq 300); do [ -e /proc/{process} ] || exit 0; sleep .1; done; exit 1"
         self.at(host, "sh", "-c", waiting)
 

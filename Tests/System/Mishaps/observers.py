@@ -15,7 +15,7 @@ from lab import Broken
 Attempt = namedtuple("Attempt", "began is_good")
 Change = namedtuple("Change", "began ended host name is_done")
 # `problems` are all that the command shows; `explained` says that one of them has a cause and a remedy.
-Reading = namedtuple("Reading", "began ended host is_red problems explained spare")
+Reading = namedtuple("Reading", "began ended host is_red problems explained spare has_only_stalls")
 
 
 def in_background(function, *arguments):
@@ -166,7 +166,8 @@ class Reader:
         alarms = [alarm for answer in answers for alarm in answer["alarms"]]
         explained = bool(silent) or any(alarm["cause"] and alarm["remedy"] for alarm in alarms)
         is_red = done.returncode != 0
-        return Reading(began, time.monotonic(), host, is_red, problems, explained, cluster.get("failureTolerance"))
+        has_only_stalls = 0 < len(problems) == sum(alarm["kind"] == "stall" for alarm in alarms)
+        return Reading(began, time.monotonic(), host, is_red, problems, explained, cluster.get("failureTolerance"), has_only_stalls)
 
     def stop(self):
         self.stopping.set()

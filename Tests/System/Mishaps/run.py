@@ -11,6 +11,7 @@ import time
 
 import schedule
 from harness.waiting import comes_true
+from kinds import Pause, Starvation
 from lab import Broken, Lab
 from layout import BEYOND, GATEWAYS, WAY_OUT, Layout
 from observers import Clients, Eavesdropper, Reader, RouteLog, Writer
@@ -86,7 +87,9 @@ class Run:
         """What keeps the cluster from being whole, by what was seen after a moment."""
         found = [f"{talk} fails" for talk in self.layout.talks if not self.clients.works_since(talk, since)]
         reading = next((reading for reading in self.reader.readings[-1:] if reading.began > since), None)
-        if not reading or reading.is_red:
+        # The alarm about a stall outlasts it by a minute.
+        has_stalled = any(isinstance(mishap, (Pause, Starvation)) for mishap in self.mishaps)
+        if not reading or reading.is_red and not (has_stalled and reading.has_only_stalls):
             found += reading and reading.problems or ["status isn't green"]
         writing = {change.host for change in list(self.writer.changes) if change.is_done and change.began > since}
         return found + [f"{host} takes no changes" for host in self.layout.hosts if host not in writing]

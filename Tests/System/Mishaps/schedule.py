@@ -1,10 +1,11 @@
 """The mishaps that a seed draws, and when they begin and end."""
 
-from kinds import KINDS, LongRest, NewAddresses, Rollback
+from kinds import KINDS, STALLS, LongRest, NewAddresses, Rollback
 
 # Seconds. A long mishap outlasts the ten in which `status` has to notice it.
 LONG = (15, 16)
 SHORT = (0.5, 4)
+STALL = (0.5, 8)
 # A second one of these would use up the authority's ten years, addresses or the saved disk.
 ONCE = (LongRest, NewAddresses, Rollback)
 # A disk from before new addresses has the old ones. That takes `cluster renumber` again, as the node says.
@@ -17,7 +18,7 @@ def first_kind(seed):
 
 
 def draw(seed, random, layout):
-    """Two episodes, one mishap alone and then several that overlap. Each is a list of (begin, end, mishap)."""
+    """Three episodes: one mishap alone, several that overlap, and a stall. Each is a list of (begin, end, mishap)."""
     alone = first_kind(seed)(random, layout)
     used = {type(alone)}
     together = []
@@ -38,4 +39,6 @@ def draw(seed, random, layout):
         used.add(kind)
         if len(together) == wanted:
             break
-    return [[(0, random.uniform(*LONG), alone)], together]
+    first = [(0, random.uniform(*LONG), alone)]
+    stalls = [kind for kind in STALLS if kind.least_hosts <= len(layout.hosts)]
+    return [first, together, [(0, random.uniform(*STALL), stalls[seed % len(stalls)](random, layout))]]

@@ -35,6 +35,8 @@ EVENTS = [
 ]
 # These move the peer's traffic to SPARE_HOST. After a gateway's failure it comes back.
 EDGE_EVENTS = ["move-vip", "rehash", "fail-gateway"]
+# These hit each host in turn, and must change nothing.
+STALL_EVENTS = ["pause", "total-loss", "starvation"]
 # The peer's traffic enters and leaves at ENTRY_HOST. SPARE_HOST has the second uplink, and is the target of migrations.
 ENTRY_HOST, REMOTE_HOST, SPARE_HOST = "n1", "n2", "n3"
 WORKLOAD_MTU = 1450
@@ -73,7 +75,7 @@ class Case:
     def problem(self):
         """Why this combination can't be built, or None."""
         choices = {"path": list(PEERS), "peer": PEERS.get(self.path), "family": [4, 6], "placement": ["local", "remote"],
-                   "filter": FILTERS, "event": EVENTS + EDGE_EVENTS, "size": SIZES}
+                   "filter": FILTERS, "event": EVENTS + EDGE_EVENTS + STALL_EVENTS, "size": SIZES}
         for name, allowed in choices.items():
             if getattr(self, name) not in allowed:
                 return f"{name} must be one of {allowed}"
@@ -123,7 +125,7 @@ class Case:
 def generate(seed):
     """One case for each combination of path, peer and event. The seed chooses the order and the other fields."""
     chance = random.Random(seed)
-    return _generate(chance, EVENTS) + _generate(chance, EDGE_EVENTS)
+    return _generate(chance, EVENTS) + _generate(chance, EDGE_EVENTS) + _generate(chance, STALL_EVENTS)
 
 
 def _generate(chance, events):
@@ -141,10 +143,10 @@ def _generate(chance, events):
 
 
 def in_rounds(cases):
-    """Groups cases that can share a cluster. A restart or an edge event affects a whole round, so its cases must ask for the same one."""
+    """Groups cases that can share a cluster. A restart, an edge event or a stall affects a whole round, so its cases must ask for the same one."""
     open_rounds, rounds = {}, []
     for case in cases:
-        shared = case.event if case.event in EDGE_EVENTS else case.restarted_host
+        shared = case.event if case.event in EDGE_EVENTS + STALL_EVENTS else case.restarted_host
         current = open_rounds.get(shared)
         if current is None or len(current) == ROUND_SIZE:
             current = open_rounds[shared] = []

@@ -2,13 +2,15 @@
 
 import re
 import subprocess
+import time
 from pathlib import Path
 
 from harness.lan import host_address, sh
+from harness.stalls import cpu_starvation, paused_nodes, total_loss
 from harness.waiting import wait_until
 
 from parity import manifest
-from parity.cases import ENTRY_HOST, SPARE_HOST
+from parity.cases import ENTRY_HOST, REMOTE_HOST, SPARE_HOST, STALL_EVENTS
 from parity.plan import SERVICES
 from parity.site import Site
 
@@ -22,6 +24,7 @@ protocol kernel {{ ipv4 {{ export where source = RTS_BGP; }}; }}
 protocol kernel {{ ipv6 {{ export where source = RTS_BGP; }}; }}
 template bgp common {{ local as {manifest.UPSTREAM_AS}; graceful restart; connect delay time 1; connect retry time 1; error wait time 1, 2; }}
 """
+STALL_SECONDS = 3
 WAIT = ["--wait", "--wait-seconds", "50"]
 SESSION = "protocol bgp from common {{ neighbor {address} as {number}; ipv{family} {{ {policy}; }}; }}\n"
 
@@ -82,6 +85,8 @@ class SelvageSite(Site):
             self._enter_at(SPARE_HOST)
         if self._with_event("fail-gateway"):
             self._fail_entry_host()
+        if self.plans[0].case.event in STALL_EVENTS:
+            self._stall(self.plans[0].case.event)
 
     def close(self):
         self._end_capture_clients()
@@ -141,6 +146,14 @@ class SelvageSite(Site):
         self._wait_for_nodes()
         self._wait_for_sessions()
         self._enter_at(ENTRY_HOST)
+
+    def _stall(self, event):
+        for host in ENTRY_HOST, REMOTE_HOST, SPARE_HOST:
+            faults = {"pause": paused_nodes(self.lan, host), "total-loss": total_loss(host), "starvation": cpu_starvation()}
+            with faults[event]:
+                time.sleep(STALL_SECONDS)
+            self._wait_for_nodes()
+        self._wait_for_sessions()
 
     def _start_upstream(self):
         sessions = []

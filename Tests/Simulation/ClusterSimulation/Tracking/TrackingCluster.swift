@@ -23,6 +23,8 @@ final class TrackingCluster {
         case compare(FlowHost, with: FlowHost, isFull: Bool)
         case neighbor(FlowHost, IPAddress, port: PortPath)
         case start(FlowHost)
+        case resume
+        case liveness(FlowHost, of: FlowHost, isReachable: Bool)
     }
 
     /// What the simulation keeps for a host's node.
@@ -41,6 +43,9 @@ final class TrackingCluster {
     var loss = (tunnels: 0, gossip: 0)
     /// A host whose gossip is lost, although its tunnels work.
     var cutOff: FlowHost?
+    var stalled: StalledHost?
+    /// The time from which no node suspects another host.
+    var suspicionEnd: UInt64 = 0
     /// Tenants with a quota so low that the node counts each connection.
     var countedTenants: Set<String> = [] { didSet { for host in hosts { applyQuotas(host) } } }
     /// The packets and datagrams lost so far.
@@ -93,7 +98,8 @@ final class TrackingCluster {
 
     /// Whether all nodes run by the same topology, and reach each other.
     var isSteady: Bool {
-        cutOff == nil && hosts.allSatisfy { $0.node != nil && $0.topology.revision == topology.revision }
+        cutOff == nil && stalled == nil && now >= suspicionEnd
+            && hosts.allSatisfy { $0.node != nil && $0.topology.revision == topology.revision }
     }
 
     func host(of port: PortPath) -> FlowHost? {
@@ -110,7 +116,9 @@ final class TrackingCluster {
         (arrivals, captured) = ([], [])
         hosts.forEach(grantPorts)
         let bound = hosts.filter { $0.isBound(path) }
-        if let host = bound.first(where: { $0 === self.host(of: path) }) ?? bound.first {
+        if let host = bound.first(where: { $0 === self.host(of: path) }) ?? bound.first,
+            !isStalled(host, by: .userspacePause)
+        {
             host.datapath.process(frame, port: host.portNumber(path))
         }
         dispatch()
@@ -129,6 +137,8 @@ final class TrackingCluster {
 
     private func sendThroughTunnel(_ header: TunnelHeader, _ frame: [UInt8]) {
         guard let host = hosts.first(where: { $0.address == header.destination }), !loses(loss.tunnels) else { return }
+        if let stalled, stalled.kind == .totalLoss && stalled.host.address == header.source { return }
+        if isStalled(host, by: .userspacePause, .totalLoss) { return }
         packetsInTunnels += 1
         events.add(.tunnel(to: host, header, frame: frame), at: now + delay())
     }
@@ -191,6 +201,7 @@ final class TrackingCluster {
     }
 
     private func handle(_ event: Event) {
+        if intercepts(event) { return }
         switch event {
         case .tunnel(let host, let header, let frame):
             packetsInTunnels -= 1
@@ -210,6 +221,8 @@ final class TrackingCluster {
             node.replication.replicate(entries, first: [], now: now)
             node.notes.messages.withLock { $0.append(.invalidate([learned.tag])) }
         case .start(let host): start(host)
+        case .resume: resume()
+        case .liveness(let observer, let host, let isReachable): tell(observer, that: host, isReachable: isReachable)
         }
     }
 

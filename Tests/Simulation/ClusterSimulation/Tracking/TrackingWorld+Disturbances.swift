@@ -57,6 +57,26 @@ extension TrackingWorld {
         tellState()
     }
 
+    /// No stall excuses a connection. A starved node is one that pauses briefly again and again.
+    func stall() {
+        awaitSteadiness()
+        let (host, kind) = (pick(cluster.hosts), pick(TrackingCluster.Stall.allCases))
+        let isStarved = kind != .totalLoss && pick(0..<3) == 0
+        counts[isStarved ? "starvation" : "\(kind)", default: 0] += 1
+        for turn in 0..<(isStarved ? 10 : 1) where violation == nil {
+            if turn > 0 {
+                if !connections.isEmpty { advance(pick(connections.indices)) }
+                awaitSteadiness()
+                cluster.wait(milliseconds: pick(1..<20))
+            }
+            let milliseconds: UInt64 = isStarved ? pick(20..<400) : pick([500, 500, 3000, 8000])
+            say("! \(kind): \(host.name) for \(milliseconds) ms")
+            cluster.stall(host, by: kind, milliseconds: milliseconds)
+            // Gossip repairs what was lost.
+            unsteadyUntil = max(unsteadyUntil, cluster.now + (milliseconds + 1300) * FlowWorld.millisecond)
+        }
+    }
+
     func awaitSteadiness() {
         while !cluster.isSteady || cluster.isRestoring || cluster.now < unnoticedFlush?.until ?? 0 {
             cluster.wait(milliseconds: 10)
@@ -92,6 +112,10 @@ extension TrackingWorld {
             excuseUnreplicated(on: host, outside: [host], keepsEntries: outage == .kernelCrash)
         }
         cluster.interrupt(host, by: outage, milliseconds: milliseconds)
+        if hasStalls, outage == .userspaceCrash || outage == .kernelCrash {
+            let start = cluster.now + milliseconds * FlowWorld.millisecond
+            cluster.suspect(host, until: start, handshake: cluster.delay(), isMutual: false)
+        }
         // A new node refuses what it can't know until it has compared its tables.
         unsteadyUntil = max(unsteadyUntil, cluster.now + (milliseconds + 300) * FlowWorld.millisecond)
     }

@@ -91,7 +91,7 @@ extension TrackingWorld.Connection {
         if arrivals[0].port == receiver { return true }
         if receiver == client { return edges.contains(arrivals[0].port) }
         // Fragments and ICMP errors have no ports to choose a route by. TCP keeps its uplink.
-        return (isError || !isTCP) && returnEdges.contains(arrivals[0].port)
+        return (isError || !isTCP || mayChangeUplink) && returnEdges.contains(arrivals[0].port)
     }
 }
 

@@ -52,8 +52,10 @@ extension TrackingWorld {
         -> [TrackingCluster.Arrival]
     {
         cluster.wait(milliseconds: cluster.packetGap)
-        for _ in 0..<attempts {
+        // It also outlasts a stall.
+        for _ in 0..<(hasStalls && attempts > 1 ? 3 * attempts : attempts) {
             noteFlushWindow(&connection)
+            if cluster.suspicionEnd > cluster.now { connection.mayChangeUplink = true }
             let (lost, wasSteady) = (
                 cluster.lost, cluster.isSteady && cluster.now >= max(unsteadyUntil, cluster.gossipRepairedAt)
             )

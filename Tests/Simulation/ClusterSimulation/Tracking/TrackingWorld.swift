@@ -67,6 +67,8 @@ package final class TrackingWorld {
         var edges: [PortPath] = []
         /// For an outbound connection: the uplinks by which its replies may come in. Empty: only the one that it leaves by.
         var returnEdges: [PortPath] = []
+        /// Whether it has met a suspicion, which may move it to another uplink. It must keep its source address.
+        var mayChangeUplink = false
 
         var isTCP: Bool { tuple.ipProtocol == IPProtocol.tcp }
     }
@@ -101,6 +103,8 @@ package final class TrackingWorld {
     package var watchedPort: UInt16?
     /// Whether few clients reuse few source ports. That finds defects between successive connections sooner.
     package var isDense = false
+    /// Whether hosts stall, and nodes suspect silent hosts.
+    package var hasStalls = false
     package internal(set) var counts: [String: Int] = [:]
 
     private static let steps = 2000
@@ -129,6 +133,7 @@ package final class TrackingWorld {
             case ..<895: if !connections.isEmpty { sendError(about: pick(connections.indices)) }
             case ..<975: if isDense { openSome() } else { intrude() }
             case ..<980 where hasEdges: rehash()
+            case 990... where hasStalls: stall()
             default: disturb()
             }
         }
@@ -158,7 +163,7 @@ package final class TrackingWorld {
     private func hasExpectedSource(_ seen: TrackingCluster.Arrival, of one: Connection) -> Bool {
         guard one.hasSNAT else { return seen.tuple.source == one.tuple.source }
         // A UDP session may go on that began with fragments, which take another route.
-        return (one.isTCP ? [seen.port] : one.servers).contains { uplink in
+        return (one.isTCP && !one.mayChangeUplink ? [seen.port] : one.servers).contains { uplink in
             TrackingNetwork.uplinks[uplink.name].map { TrackingNetwork.address($0, 1, one.tuple.family) }
                 == seen.tuple.source
         }
@@ -269,6 +274,7 @@ package final class TrackingWorld {
         if !new.edges.isEmpty { new.client = edge(of: new) }
         (new.seen, new.excuse, new.lostMilestones, new.hasLostClaim) = (nil, nil, [], false)
         new.lastReplicatedUse = nil
+        new.mayChangeUplink = false
         guard new.service == openPort || !isGuarded(new.servers[0]) else {
             return expectNothing(new.tuple, Self.syn, from: new.client, to: new.servers[0])
         }

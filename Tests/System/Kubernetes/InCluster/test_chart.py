@@ -91,14 +91,17 @@ def test_an_update_keeps_chained_plugins_and_can_change_the_tunnel_port(k):
     run("cp", "/usr/lib/cni/tuning", k.testbed.file("n3", "/opt/cni/bin"))
     k.callback(k.testbed.file("n3", "/opt/cni/bin/tuning").unlink)
     conflist.write_text(json.dumps(chained, indent=2))
-    k.testbed.helm_upgrade("metrics.port=9742", "podAnnotations.example=x", "tunnelPort=8472")
+    k.testbed.helm_upgrade("metrics.port=9742", "podAnnotations.example=x", "tunnelPort=8472", "bfdInterval=200")
     assert json.loads(conflist.read_text()) == chained
     [a], pod = k.pods("a"), k.pod("n3")
     assert run("nsenter", f"--net={pod.netns}", "sysctl", "-n", "net.core.somaxconn") == "77"
     assert ":8472" in k.testbed.on("n3", "ss", "-Hnua")
     expect("pods work", probes([a], [pod], 80, [pod]))
     with urllib.request.urlopen("http://192.0.2.3:9742/metrics", timeout=20) as response:
-        assert b"selvage_alarms" in response.read()
+        metrics = response.read().decode()
+    assert "selvage_alarms" in metrics
+    detection_times = [float(line.split()[-1]) for line in metrics.splitlines() if line.startswith("selvage_tunnel_detection_seconds")]
+    assert len(detection_times) == 2 and min(detection_times) >= 0.6
     with raises(OSError, match="403"):
         urllib.request.urlopen("http://192.0.2.3:9742/metrics?host=n1", timeout=20)
     with raises(OSError, match="404"):
