@@ -285,10 +285,16 @@ extension HostPlan {
         for chain in ["inward", "own_inward"] where network.rules.packets.chains["vips"] != nil {
             append(chain, "jump vips")
         }
-        defer { if network.rules.packets.chains["host_vips"] != nil { append("published", "jump host_vips") } }
+        defer {
+            // VIPs take a port from the host's own servers, but not at ::1.
+            if network.rules.packets.chains["host_vips"] != nil {
+                append("published", "ip6 daddr ::1 return", "jump host_vips")
+            }
+        }
         append("inward", "ip daddr 127.0.0.0/8 return", "fib daddr type local jump published")
         append("own_inward", "fib daddr type local jump published")
-        append("published", "ip6 daddr { ::1, fe80::/10 } return")
+        // IPv6 has no `route_localnet`, so no reply could reach a client at ::1. A refusal lets that client try IPv4 at once.
+        append("published", "ip6 daddr fe80::/10 return", "ip6 saddr ::1 return")
         let spared = sparedListeners.compactMap { server in
             server.address.map { "\($0) . \(server.ipProtocol) . \(server.port)" }
         }

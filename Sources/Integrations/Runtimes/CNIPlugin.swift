@@ -104,14 +104,12 @@ struct CNIPlugin {
             .filter { $0.count == 2 }
         let arguments = Value(.object(pairs.map { .init(String($0[0]), .text($0[1])) }))
         let (runtime, conventions) = (configuration[at: "runtimeConfig"], configuration[at: "args", "cni"])
-        let isPod = configuration[at: "kubernetes"] == true
-        // Linux can't forward from ::1. The pod starts anyway, and gets an Event.
-        for item in runtime[at: "portMappings"].items where !(isPod && item[at: "hostIP"] == "::1") {
+        for item in runtime[at: "portMappings"].items {
             try options.publish(
                 item[at: "protocol"].word ?? "tcp", address: item[at: "hostIP"], port: item[at: "hostPort"].number,
                 target: item[at: "containerPort"].number)
         }
-        if isPod { return try await podRequest(options, arguments) }
+        if configuration[at: "kubernetes"] == true { return try await podRequest(options, arguments) }
         options.set("name", .text(try variable("CNI_CONTAINERID").prefix(12)))
         // podman lists aliases by network, the conventions of CNI don't.
         let aliases = runtime[at: "aliases"]

@@ -51,6 +51,25 @@ import Wire
         #expect(plan.network.forwards.isEmpty && plan.issues.contains { $0.subject == "\(port.path)" })
     }
 
+    @Test
+    mutating func `a port at the IPv6 loopback address is forwarded, except for clients that no reply could reach`()
+        throws
+    {
+        topology = try draw(
+            """
+            hosts: { h1: { address: 192.0.2.1 } }
+            tenants:
+              t:
+                bridges: { web: { subnet: "fd00:1::/64" } }
+                routers: { gw: { links: [{ bridge: web }], outside: hosts } }
+            """)
+        state.hasIPv6 = true
+        try connect("c1", ["bridge": "t/web", "published": [["address": "::1", "port": "8080", "target": "80"]]])
+        let rules = plan.network.rules.packets.chains["published"]?.rules ?? []
+        let first = try #require(rules.filter { $0.contains("daddr") && $0.contains("::1") }.first)
+        #expect(first.contains("dnat") && rules.prefix { $0 != first }.contains("ip6 saddr ::1 return"))
+    }
+
     @Test mutating func `a way keeps the number of its interface`() {
         var bound = RouteNetlink.Link(
             index: 7, name: HostInterface.name(outsideOf: DevicePath(tenant: "t", name: "second")))

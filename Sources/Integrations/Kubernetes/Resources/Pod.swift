@@ -32,9 +32,6 @@ package struct Pod: Sendable, Equatable {
             })
         quality.egress = limit("kubernetes.io/egress-bandwidth", of: value)
         quality.ingress = limit("kubernetes.io/ingress-bandwidth", of: value)
-        if containers.flatMap({ $0.list("ports") }).contains(where: { $0["hostIP"]?.address == IPAddress("::1") }) {
-            problems.append("Linux can't forward a hostPort at ::1; use another hostIP")
-        }
     }
 
     private mutating func limit(_ annotation: String, of value: Value) -> RateLimit? {

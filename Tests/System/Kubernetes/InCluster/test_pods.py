@@ -5,9 +5,9 @@ from concurrent.futures import ThreadPoolExecutor
 
 from checks import check
 from expectations import expect_dns
-from probes import BLOCKED, expect, probes
+from probes import BLOCKED, REFUSED, Place, expect, probes
 from testbed import until
-from workloads import INTERNET, both_protocols
+from workloads import INTERNET, at, both_protocols
 
 BULK_PORT = 90
 
@@ -36,6 +36,20 @@ def test_host_port(k):
     expect("it serves nodes, pods and the pod itself", probes([n1, n2, a, b, pod], [n2], 8080, [pod]))
     k.api.delete("pods", pod.name)
     expect("it ends with the pod", probes([INTERNET], [n2], 8080, BLOCKED))
+
+
+def test_host_port_at_loopback(k):
+    n2, loopback = k.node("n2"), at("127.0.0.1", "::1")
+    ports = [port for family, address in loopback.addresses.items()
+             for port in both_protocols(f"v{family}", containerPort=80, hostPort=8080, hostIP=address)]
+    pod = k.pod("n2", container={"ports": ports})
+    # Linux routes no reply to a client at ::1.
+    bound = Place("n2", n2.netns, n2.addresses, binds=True)
+    expect("a hostPort at a loopback address serves its node, and nobody at the node's other addresses",
+           probes([bound], [loopback], 8080, [pod]) + probes([n2], [at("127.0.0.1")], 8080, [pod])
+           + probes([n2, INTERNET], [n2], 8080, BLOCKED))
+    if k.testbed.mode != "peer":
+        expect("a client at ::1 is refused, and doesn't wait", probes([n2], [at("::1")], 8080, REFUSED))
 
 
 def test_dns(k):
