@@ -26,6 +26,18 @@ import Wire
         #expect(work[0] == work[1])
     }
 
+    @Test func `a Service isn't served while it has the headless label`() throws {
+        var cluster = try TranslatedCluster()
+        let served = try ["", "service.kubernetes.io/headless: ''", ""].map { label in
+            try cluster.set(
+                .service, "a/s",
+                "metadata: { labels: { \(label) } }, spec: { clusterIP: 10.96.0.1, ports: [{ port: 80 }] }")
+            try cluster.settle()
+            return cluster.topology.vips.keys.map(\.name)
+        }
+        #expect(served == [["s.a_tcp-80"], [], ["s.a_tcp-80"]])
+    }
+
     @Test func `terminating endpoints serve only where no ready one does`() throws {
         var cluster = try TranslatedCluster()
         try cluster.set(

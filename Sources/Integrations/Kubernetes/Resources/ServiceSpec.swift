@@ -36,13 +36,17 @@ package struct ServiceSpec: Sendable, Equatable {
     let selector: [String: String]
     let prefersSameZone: Bool
 
+    /// Tells proxies to ignore a Service or an EndpointSlice. A Service with a cluster IP can have it, too.
+    fileprivate static let headlessLabel = "service.kubernetes.io/headless"
+
     var families: [AddressFamily] { clusterIPs.map(\.family) }
 
     /// `nil` for headless and ExternalName Services, and for those of another proxy.
     package init?(_ value: Value) {
-        guard let spec = value["spec"], value.labels["service.kubernetes.io/service-proxy-name"] == nil else {
-            return nil
-        }
+        let labels = value.labels
+        guard let spec = value["spec"], labels["service.kubernetes.io/service-proxy-name"] == nil,
+            labels[Self.headlessLabel] == nil
+        else { return nil }
         clusterIPs = ((spec["clusterIPs"] ?? spec["clusterIP"])?.items ?? []).compactMap(\.address)
         if clusterIPs.isEmpty { return nil }
         (uid, created) = (value.uid, value.created)
@@ -99,7 +103,7 @@ package struct EndpointSlice: Sendable, Equatable {
     /// `nil` for slices of headless Services, and for those without a Service.
     package init?(_ value: Value) {
         let labels = value.labels
-        guard let service = labels["kubernetes.io/service-name"], labels["service.kubernetes.io/headless"] == nil else {
+        guard let service = labels["kubernetes.io/service-name"], labels[ServiceSpec.headlessLabel] == nil else {
             return nil
         }
         self.service = service

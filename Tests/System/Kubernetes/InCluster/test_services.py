@@ -43,6 +43,15 @@ def test_service_ports(k):
     expect("another proxy's Service is ignored", probes([a], [service], 8001, BLOCKED))
 
 
+def test_headless_label(k):
+    a, b = k.pods("ab")
+    service, n3 = k.service([b], type="NodePort"), k.node("n3")
+    for what, value, wanted in [("a Service without the headless label is served", None, [b]), ("the label stops that", "", BLOCKED),
+                                ("until it is removed", None, [b])]:
+        k.api.patch("services", service.name, {"metadata": {"labels": {"service.kubernetes.io/headless": value}}})
+        expect(what, probes([a, n3], [service], 8000, wanted) + probes([INTERNET], [n3], service.node_port, wanted))
+
+
 def test_hairpin(k):
     [b] = k.pods("b")
     service = k.service([b], type="NodePort")
