@@ -12,6 +12,7 @@ import Linux
 import Machines
 import Netlink
 import Store
+import Synchronization
 import TLS
 import Topology
 import Wire
@@ -37,8 +38,17 @@ struct ChartPodService: NodeService {
         }
         let server = try HealthPortServer()
         healthServer = server
+        let reply = Mutex(NodeHealth())
         let health = Controller("node-health", every: .seconds(1), thread: node.hostThread) { _ in
-            server.set([Self.nodeHealthPort: .node(isReady: status.isReady)])
+            let topology = node.replica.state.topology
+            let pods = topology.kubernetesCluster(of: ChartPod.tenant).flatMap { topology.bridges[$0.bridge] }
+            let current = reply.withLock {
+                $0.update(
+                    isReady: status.isReady, families: pods?.networks.map(\.family) ?? [],
+                    revisions: (node.applier.applied, topology.revision), now: wallSeconds())
+                return $0
+            }
+            server.set([Self.nodeHealthPort: .node(current)])
         }
         let events = NodeEvents(pod: pod, alarms: node.replica.alarms) {
             (try? await node.hostThread.run { try OtherNetwork.leftovers() }) ?? []

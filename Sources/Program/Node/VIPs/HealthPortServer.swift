@@ -10,7 +10,7 @@ final class HealthPortServer: Sendable {
     enum Health {
         /// A VIP's servers that the host can use.
         case endpoints(Int)
-        case node(isReady: Bool)
+        case node(NodeHealth)
     }
 
     private struct Connection {
@@ -127,9 +127,9 @@ final class HealthPortServer: Sendable {
             isHealthy = count > 0
             body = "{\"localEndpoints\":\(count),\"serviceProxyHealthy\":true}\n"
             headers.append("X-Load-Balancing-Endpoint-Weight: \(count)")
-        case .node(let isReady):
-            isHealthy = isReady
-            body = "{\"healthy\":\(isReady)}\n"
+        case .node(let node):
+            isHealthy = node.isReady
+            body = node.json(at: wallSeconds()) + "\n"
         }
         headers.append("Content-Length: \(body.utf8.count)")
         let status = "HTTP/1.1 \(isHealthy ? "200 OK" : "503 Service Unavailable")"

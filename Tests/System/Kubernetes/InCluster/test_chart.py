@@ -1,6 +1,8 @@
 """The chart's values, and what its pods may do."""
 import json
+import time
 import urllib.request
+from datetime import datetime
 
 from api import API, path
 from chart import helm, in_pod, node_events, settle
@@ -73,13 +75,16 @@ def test_alarms_are_events(k):
 
 
 def test_nodes_reply_to_kube_proxys_health_check(k):
-    settle(k, ["n3"])
-
     def health():
         with urllib.request.urlopen("http://192.0.2.3:10256/healthz", timeout=20) as response:
             return json.load(response)
 
-    until(lambda: health() == {"healthy": True}, "a healthy node")
+    until(lambda: health()["healthy"], "a healthy node")
+    reply = health()
+    updated, now = (datetime.fromisoformat(reply[key]).timestamp() for key in ("lastUpdated", "currentTime"))
+    assert time.time() - 60 < updated <= now <= time.time(), reply
+    assert {family: state["healthy"] for family, state in reply["status"].items()} == {"IPv4": True, "IPv6": True}
+    until(lambda: health()["lastUpdated"] > reply["lastUpdated"], "a later lastUpdated")
 
 
 def test_an_update_keeps_chained_plugins_and_can_change_the_tunnel_port(k):
