@@ -26,6 +26,12 @@ struct Inventory: Sendable {
         sliceNames[service, default: []].sorted().compactMap { slices[ResourceName(service.namespace, $0)] }
     }
 
+    var servicesWithZoneHints: [ResourceName] {
+        slices.filter { $1.endpoints.contains { !$0.hints.zones.isEmpty } }.map {
+            ResourceName($0.namespace, $1.service)
+        }
+    }
+
     /// Returns whether its namespace has gained or lost a named port.
     mutating func set(_ name: ResourceName, _ new: Pod?) -> Bool {
         let (had, has) = (pod(name)?.ports ?? [], new?.ports ?? [])

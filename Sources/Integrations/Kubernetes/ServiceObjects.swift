@@ -16,6 +16,9 @@ struct ServiceObjects {
         var topology: Topology
         /// The hosts of running pods, by address.
         var podHosts: [IPAddress: String]
+        var hostZones: [String: String]
+        /// False until the cluster has finished its upgrade.
+        var canStoreHints: Bool
         /// Whether a TCP port belongs to Kubernetes itself.
         var isControlPlane: (IPAddress, UInt16) -> Bool
     }
@@ -30,6 +33,7 @@ struct ServiceObjects {
     /// Keeps a Service within one transaction.
     static let maxPorts = 1024
     static let maxMembers = 32_768
+    static let maxHintNames = 16_384
 
     init(_ name: ResourceName, _ service: ServiceSpec, _ context: Context) {
         (self.name, self.service, self.context) = (name, service, context)
@@ -39,7 +43,6 @@ struct ServiceObjects {
         if service.ports.count > Self.maxPorts {
             problems.insert("only the first \(Self.maxPorts) ports are forwarded")
         }
-        if service.prefersSameZone { problems.insert("zone-aware routing isn't supported, so all endpoints are used") }
         for item in service.ports.prefix(Self.maxPorts) {
             let nodePort = item.nodePort.flatMap { granted(port: $0) }
             // With an address in both lists, the load balancer's source ranges apply.
@@ -159,11 +162,41 @@ struct ServiceObjects {
         return found
     }
 
+    /// The hints to follow, and the zones of the hosts that they concern.
+    private mutating func hints(of endpoints: [Server: EndpointSlice.Endpoint]) -> (
+        byServer: [Server: EndpointHints], hostZones: [String: String]
+    ) {
+        var found: [Server: EndpointHints] = [:]
+        for family in service.families {
+            let ready = Array(endpoints.filter { $0.address.family == family && $1.readiness == .ready })
+            for (endpoint, hints) in zip(ready, EndpointHints.inForce(among: ready.map(\.value.hints))) {
+                if hints != EndpointHints() { found[endpoint.key] = hints }
+            }
+        }
+        let zones = Set(found.values.flatMap(\.zones))
+        let hostZones = zones.isEmpty ? [:] : context.hostZones.filter { zones.contains($1) }
+        let names = found.values.reduce(hostZones.count) { $0 + $1.hosts.count + $1.zones.count }
+        if !context.canStoreHints {
+            if !zones.isEmpty { problems.insert("zone hints are ignored until selvage cluster upgrade has run") }
+        } else if names * service.ports.count > Self.maxHintNames {
+            problems.insert("hints are ignored, because the Service has too many ports, endpoints and Nodes for them")
+        } else {
+            return (found, hostZones)
+        }
+        return ([:], [:])
+    }
+
     /// Returns its name.
     private mutating func addPool(_ port: NamedPort, isLocal: Bool) -> String {
         var pool = Pool(path: path(port, isLocal ? "_local" : ""))
         let endpoints = endpoints(of: port).filter { !isLocal || $0.value.host != nil }
-        let prefersLocal = service.prefersSameNode && endpoints.values.allSatisfy { $0.host != nil }
+        // The traffic policy `Local` overrides hints.
+        let (hints, hostZones) = hints(of: isLocal ? [:] : endpoints)
+        pool.hostZones = hostZones
+        // Kubernetes writes no hints into the slices of a Service without a selector.
+        let prefersLocal =
+            service.prefersSameNode && endpoints.values.allSatisfy { $0.host != nil }
+            && hints.values.allSatisfy(\.hosts.isEmpty)
         (pool.ownership, pool.persistence) = (Ownership(Origin(.service, name)), service.affinitySeconds)
         pool.locality = isLocal ? .require : prefersLocal ? .prefer : .any
 
@@ -177,12 +210,14 @@ struct ServiceObjects {
             member.isLeaving = endpoint.readiness == .terminating && !served.contains(scope(endpoint))
             member.state = endpoint.readiness == .ready || member.isLeaving ? .up : .down
             member.host = endpoint.host
+            if let own = hints[server] { (member.forHosts, member.forZones) = (own.hosts, own.zones) }
             return member
         }
         // Removing a member resets its connections, so a pod that is no endpoint any more stays until it ends.
         for var member in context.topology.pools[pool.path]?.members ?? []
         where endpoints[Server(address: member.address, port: member.port)] == nil {
             (member.state, member.isLeaving, member.host) = (.down, false, context.podHosts[member.address])
+            (member.forHosts, member.forZones) = ([], [])
             if member.host != nil { members.append(member) }
         }
         // Datagrams would stay with a member that is down, if there is no other.

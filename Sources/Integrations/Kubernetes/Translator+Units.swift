@@ -195,8 +195,8 @@ extension Translator {
         let context = ServiceObjects.Context(
             settings: settings, router: try router(in: batch.edit.topology), slices: inventory.slices(of: name),
             assigned: loadBalancers.assigned[name], standbyHosts: service.loadBalancer == nil ? [] : standbyHosts,
-            topology: batch.edit.base, podHosts: podHosts,
-            isControlPlane: isControlPlane)
+            topology: batch.edit.base, podHosts: podHosts, hostZones: hostZones,
+            canStoreHints: format >= Pool.preferencesFormat, isControlPlane: isControlPlane)
         var objects = ServiceObjects(name, service, context)
         if let reason = refusals[.service(name)] { objects.restrictToExisting(because: reason) }
         try replace(.service(name), with: objects.pools + objects.vips, &batch.edit)

@@ -73,7 +73,10 @@ package struct Translator: Sendable {
     private(set) var owned: [Unit: [ObjectKey]] = [:]
     private(set) var podHosts: [IPAddress: String] = [:]
     private var servicesOfDownMember: [IPAddress: [ResourceName]] = [:]
+    /// The availability zones of the Nodes that have one, by host.
+    private(set) var hostZones: [String: String] = [:]
 
+    private var hasOtherZones = false
     private var hasOtherControlPlane = false
     private var staleNamespaces: Set<String> = []
     private var staleServices: Set<ResourceName> = []
@@ -123,7 +126,9 @@ package struct Translator: Sendable {
 
     package mutating func update(node name: String, _ node: NodeAddresses?) {
         inventory.nodes[name] = node
-        note(.attachment(host: ObjectNames.host(ofNode: name)))
+        let host = ObjectNames.host(ofNode: name)
+        note(.attachment(host: host))
+        if exchange(&hostZones[host], with: node?.zone) != node?.zone { hasOtherZones = true }
         hasOtherControlPlane = true
         staleNamespaces.formUnion(inventory.policies.keys)
     }
@@ -201,6 +206,9 @@ package struct Translator: Sendable {
         if exchange(&hasOtherControlPlane, with: false) {
             staleServices.formUnion(
                 inventory.services.filter { !$1.externalIPs.isEmpty || $1.loadBalancer != nil }.keys)
+        }
+        if exchange(&hasOtherZones, with: false) {
+            for name in inventory.servicesWithZoneHints { note(.service(name)) }
         }
         compilePolicies()
         assignAddresses()

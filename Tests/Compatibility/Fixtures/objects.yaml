@@ -315,6 +315,7 @@ tenants:
     chains: { near: [{ sender: same-host, action: accept }, { sender: same-port, action: accept, description: hairpin }] }
     pools:
       www: { members: [10.0.1.11] }
+      hinted: { hostZones: { h1: west }, members: [{ address: 10.0.1.11, forHosts: h1, forZones: west }] }
       local: { locality: require, members: [{ address: 10.0.1.11, host: h1, leaving: true }] }
     vips:
       dns: { router: gw, address: 10.96.0.10, protocol: udp, port: 53, pool: www }

@@ -9,10 +9,11 @@ from pytest import mark
 pytestmark = [mark.kubernetes, mark.alone, mark.needs("root", "containerd", "runc", "busybox", "nft", "iptables", "bird")]
 RUN = "Kubernetes/run.py"
 SHORT = [
-    *(f"test_pods.py::test_{name}" for name in ("connectivity", "egress", "dns", "api_service")),
-    *(f"test_services.py::test_{name}" for name in ("cluster_ip", "hairpin", "node_port", "no_endpoints")),
+    *(f"test_pods.py::test_{name}" for name in ("connectivity", "egress", "host_port_at_loopback", "dns", "api_service")),
+    *(f"test_services.py::test_{name}" for name in ("cluster_ip", "headless_label", "hairpin", "node_port", "no_endpoints")),
+    "test_hints.py::test_same_zone", "test_chart.py::test_nodes_reply_to_kube_proxys_health_check",
     "test_policies.py::test_first_packet", "test_random_policies.py", "test_chart.py::test_a_worker_changes_only_its_own_node"]
-CONTRACTS = [f"test_{name}.py" for name in ("pods", "services", "balancers", "policies", "controller")]
+CONTRACTS = [f"test_{name}.py" for name in ("pods", "services", "hints", "balancers", "policies", "controller")]
 
 
 @mark.timeout(1200, func_only=True)

@@ -76,7 +76,24 @@ import Wire
         #expect(servers(host, port: 5001).count == 3)
     }
 
-    @Test func `they get connections if there is no other member`() throws {
+    @Test(arguments: Pool.Algorithm.allCases.map(\.rawValue))
+    func `a host prefers the members for its name, then those for its zone`(algorithm: String) throws {
+        func host(zone: String, _ first: String) throws -> TestHost {
+            try self.host(
+                "{ algorithm: \(algorithm), hostZones: { h1: \(zone), h2: east }, members: [{ address: 10.0.1.12, \(first) }, "
+                    + "{ address: 10.0.2.22, forZones: west }, { address: 10.0.1.11, forZones: east, forHosts: h2 }] }")
+        }
+        #expect(servers(try host(zone: "west", "forHosts: h1"), port: 5000) == ["10.0.1.12"])
+        #expect(servers(try host(zone: "west", "forHosts: h1, state: down"), port: 5000) == ["10.0.2.22"])
+        #expect(
+            servers(try host(zone: "west", "forZones: west"), IPProtocol.udp, port: 5000) == ["10.0.1.12", "10.0.2.22"])
+        #expect(servers(try host(zone: "north", "forZones: west"), port: 5000).count == 3)
+        let cutOff = try host(zone: "west", "forHosts: h1")
+        cutOff.state.dead.withLock { $0 = [.host("h2")] }
+        #expect(servers(cutOff, port: 5000) == ["10.0.1.11"])
+    }
+
+    @Test func `members on a lost host get connections if there is no other member`() throws {
         let host = try host("{ members: [10.0.1.12, { address: 10.0.1.11, state: drain }] }")
         host.state.dead.withLock { $0 = [.host("h2")] }
         #expect(servers(host, port: 5000) == ["10.0.1.12"])

@@ -292,6 +292,14 @@ import Wire
         upgrade(to: 15).map { Transaction(time: 2600, operations: $0) }
     }
 
+    /// Pool members that hosts and availability zones prefer.
+    private static var commandsOfFormat16: [Transaction] {
+        var pool = Pool(path: DevicePath(tenant: "hinted", name: "web"))
+        (pool.hostZones, pool.members) = (["n1": "west"], [.blank])
+        (pool.members[0].alias, pool.members[0].forHosts, pool.members[0].forZones) = ("web", ["n1"], ["west"])
+        return (upgrade(to: 16) + [[.put(TopologyObject(pool))]]).map { Transaction(time: 2700, operations: $0) }
+    }
+
     private static func upgrade(to format: UInt8) -> [[Transaction.Operation]] {
         let nodes = [1, 21, 22].map { (number: UInt64) in
             NodeRecord(
@@ -315,7 +323,7 @@ import Wire
             (1, commands), (5, commandsOfFormat5), (6, commandsOfFormat6), (7, commandsOfFormat7),
             (8, commandsOfFormat8), (9, commandsOfFormat9), (10, version < 10 ? [] : commandsOfFormat10),
             (11, commandsOfFormat11), (12, commandsOfFormat12), (13, commandsOfFormat13), (14, commandsOfFormat14),
-            (15, commandsOfFormat15),
+            (15, commandsOfFormat15), (16, commandsOfFormat16),
         ]
         for command in formats.filter({ $0.0 <= version }).flatMap(\.1) {
             entries.append(Entry(term: 2, index: UInt64(entries.count + 1), content: .command(command.encode())))
@@ -355,7 +363,7 @@ import Wire
         try Files.replace("\(directory)/snapshot-\(version).snap", snapshot)
     }
 
-    @Test(arguments: [1, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15])
+    @Test(arguments: [1, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16])
     func `the log and the snapshot of a version are read, and make the same state`(
         _ version: Int
     ) throws {
@@ -379,7 +387,7 @@ import Wire
         #expect(read.trials == state.trials && read.keys == state.keys && (version < 8) == read.trials.isEmpty)
     }
 
-    @Test(arguments: [1, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15])
+    @Test(arguments: [1, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16])
     func `this version still writes what earlier ones wrote`(
         _ version: Int
     )

@@ -124,6 +124,12 @@ package struct PolicyTables: @unchecked Sendable {  // the memory that views poi
         index < 0 ? nil : pools[Int(index)]?.view(family, onlyLocal: onlyLocal)
     }
 
+    /// The members that this host prefers. `rank` must be below ``PoolView/preferenceCount``.
+    package func pool(_ index: Int32, _ family: AddressFamily, preference rank: UInt8) -> PoolView? {
+        guard let views = pools[Int(index)]?.preferred[Int(rank)] else { return nil }
+        return family == .ipv4 ? views.v4 : views.v6
+    }
+
     package func poolPath(_ index: Int32) -> DevicePath? { index < 0 ? nil : pathOfPool[Int(index)] }
 
     /// Compiles the translations of a router and returns their index; -1: there are none.

@@ -8,6 +8,8 @@ package struct PoolView {
     package var tag: Tag
     package var algorithm: Pool.Algorithm
     package var locality: Pool.Locality
+    /// The number of ``PoolProgram/preferred`` views.
+    package var preferenceCount: UInt8
     /// Time for which a client returns to the same member, seconds; 0: each connection is balanced.
     package var persistence: UInt32
     /// Whether members are checked. Otherwise results of earlier checks are ignored.
@@ -69,24 +71,30 @@ final class PoolProgram: @unchecked Sendable {  // written in `init` only
     let v6: PoolView
     /// The same, where only members on this host accept new connections.
     let local: (v4: PoolView, v6: PoolView)
+    /// The same, where only the members that this host prefers accept new connections: first by its name, then by its zone.
+    let preferred: [(v4: PoolView, v6: PoolView)]
     let members: [PoolMember]
     private let arena: Arena
 
     init(_ pool: Pool, on host: String) {
         let arena = Arena()
-        func view(_ family: AddressFamily, onlyLocal: Bool = false) -> PoolView {
+        let preferences = [
+            pool.members.filter { $0.forHosts.contains(host) },
+            pool.hostZones[host].map { zone in pool.members.filter { $0.forZones.contains(zone) } } ?? [],
+        ].filter { !$0.isEmpty }.map { Set($0.map(\.identity)) }
+        func view(_ family: AddressFamily, accepting isEligible: (MemberRecord) -> Bool = { _ in true }) -> PoolView {
             let members = pool.members.filter { $0.address.family == family }.map { MemberRecord($0, on: host) }
                 .sorted { $0.identity < $1.identity }
             let byAddress = members.indices.sorted { members[$0].address < members[$1].address }
             let accepting = members.indices.filter {
-                members[$0].state == .up && members[$0].weight > 0 && (members[$0].isLocal || !onlyLocal)
+                members[$0].state == .up && members[$0].weight > 0 && isEligible(members[$0])
             }
             let turns = PoolProgram.turns(members, accepting)
             let isHashed = pool.algorithm == .sourceHash || pool.algorithm == .maglev
             let lookup = isHashed ? PoolProgram.lookup(members, accepting) : []
             return PoolView(
                 tag: .pool(pool.path), algorithm: pool.algorithm, locality: pool.locality,
-                persistence: pool.persistence ?? 0,
+                preferenceCount: UInt8(preferences.count), persistence: pool.persistence ?? 0,
                 isMonitored: pool.monitor != nil,
                 members: arena.keep(members), memberCount: members.count,
                 byAddress: arena.keep(byAddress.map { UInt16($0) }),
@@ -96,7 +104,10 @@ final class PoolProgram: @unchecked Sendable {  // written in `init` only
                 lookupCount: lookup.count)
         }
         (v4, v6) = (view(.ipv4), view(.ipv6))
-        local = pool.locality == .any ? (v4, v6) : (view(.ipv4, onlyLocal: true), view(.ipv6, onlyLocal: true))
+        local = pool.locality == .any ? (v4, v6) : (view(.ipv4) { $0.isLocal }, view(.ipv6) { $0.isLocal })
+        preferred = preferences.map { chosen in
+            (view(.ipv4) { chosen.contains($0.identity) }, view(.ipv6) { chosen.contains($0.identity) })
+        }
         members = pool.members
         self.arena = arena
     }

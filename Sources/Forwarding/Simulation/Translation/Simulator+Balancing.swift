@@ -117,7 +117,14 @@ extension Simulator {
                 return (member, why + " among the members on this host")
             }
         }
-        return pool.locality == .require ? nil : choose(pool, own, place)
+        if pool.locality == .require { return nil }
+        for rank in 0..<pool.preferenceCount {
+            guard let preferred = fabric.tables.policy.pool(index, key.ipDestination.family, preference: rank),
+                let (member, why) = choose(preferred, own, place)
+            else { continue }
+            return (member, isTracing ? why + " among the members that this host prefers" : why)
+        }
+        return choose(pool, own, place)
     }
 
     private mutating func choose(_ pool: PoolView, _ own: Tag, _ place: FilterContext) -> (MemberRecord, String)? {

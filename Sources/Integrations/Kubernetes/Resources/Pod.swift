@@ -77,13 +77,15 @@ package struct Namespace: Sendable, Equatable {
     package init(_ value: Value) { labels = value.labels }
 }
 
-/// The addresses of a Node, and whether it should announce those of load balancers.
+/// The addresses and the zone of a Node, and whether it should announce those of load balancers.
 package struct NodeAddresses: Sendable, Equatable {
     let addresses: [IPAddress]
+    let zone: String?
     let isStandby: Bool
 
     package init(_ value: Value) {
         addresses = (value["status"]?.list("addresses") ?? []).compactMap { $0["address"]?.address }
+        zone = value.labels["topology.kubernetes.io/zone"]
         isStandby =
             value["spec"]?["unschedulable"] == true
             || value.labels["node.kubernetes.io/exclude-from-external-load-balancers"] != nil

@@ -34,7 +34,6 @@ package struct ServiceSpec: Sendable, Equatable {
     let prefersSameNode: Bool
     let loadBalancer: LoadBalancer?
     let selector: [String: String]
-    let prefersSameZone: Bool
 
     /// Tells proxies to ignore a Service or an EndpointSlice. A Service with a cluster IP can have it, too.
     fileprivate static let headlessLabel = "service.kubernetes.io/headless"
@@ -62,11 +61,6 @@ package struct ServiceSpec: Sendable, Equatable {
         prefersSameNode = spec["trafficDistribution"] == "PreferSameNode"
         loadBalancer = spec["type"] == "LoadBalancer" ? LoadBalancer(spec, of: value) : nil
         selector = Dictionary((spec["selector"]?.members ?? []).map { ($0.key, $0.value.text ?? "") }) { $1 }
-        let hints = value.annotation(
-            "service.kubernetes.io/topology-mode", "service.kubernetes.io/topology-aware-hints")
-        prefersSameZone =
-            ["PreferClose", "PreferSameZone"].contains(spec["trafficDistribution"]?.text)
-            || hints?.lowercased() == "auto"
     }
 }
 
@@ -94,6 +88,7 @@ package struct EndpointSlice: Sendable, Equatable {
         var address: IPAddress
         var readiness: Readiness
         var host: String?
+        var hints: EndpointHints
     }
 
     let service: String
@@ -115,7 +110,7 @@ package struct EndpointSlice: Sendable, Equatable {
             return Endpoint(
                 address: address,
                 readiness: conditions["ready"] != false ? .ready : isDraining ? .terminating : .unready,
-                host: item["nodeName"]?.text.map(ObjectNames.host))
+                host: item["nodeName"]?.text.map(ObjectNames.host), hints: EndpointHints(item["hints"] ?? .null))
         }
     }
 }

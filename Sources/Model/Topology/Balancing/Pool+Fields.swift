@@ -19,7 +19,11 @@ extension PoolMember: CustomStringConvertible {
     package var selector: String? { workload ?? alias.map { "alias \($0)" } ?? group.map { "group \($0)" } }
 
     fileprivate var plannedSettings: String {
-        "weight \(weight) \(state)" + (host.map { " on \($0)" } ?? "") + (isLeaving ? " leaving" : "")
+        let preferences = [("hosts", forHosts), ("zones", forZones)].filter { !$1.isEmpty }.map { kind, names in
+            " for \(kind) \(names.sorted().joined(separator: " "))"
+        }
+        return "weight \(weight) \(state)" + (host.map { " on \($0)" } ?? "") + (isLeaving ? " leaving" : "")
+            + preferences.joined()
     }
 }
 
@@ -45,6 +49,10 @@ extension Pool: TenantObject, OwnableObject {
         .planned { [("persistence", $0.persistence.map { "\($0) s" } ?? "")] },
         Field("locality", \.locality, .choice, "Whether connections go to members on the ingress host").since(
             11),
+        Field(
+            "hostZones", \.hostZones, .dictionary(.name, .name),
+            "Availability zone of each host, for the members' `forZones`"
+        ).since(preferencesFormat),
         Field("monitor", \.monitor, .optional(.record()), "Health checks").planned {
             [("monitor", $0.monitor?.description ?? "")]
         },
@@ -110,6 +118,12 @@ extension PoolMember: Record {
         ).always(in: .api),
         Field("host", \.host, .optional(.name), "Host of the member, for `locality`").usually("the host of its port")
             .since(14),
+        Field("forHosts", \.forHosts, .set(.name), "Ingress hosts that prefer this member").since(
+            Pool.preferencesFormat),
+        Field(
+            "forZones", \.forZones, .set(.name),
+            "Availability zones whose hosts prefer this member, after those that name the host in `forHosts`"
+        ).since(Pool.preferencesFormat),
         Field(
             "leaving", \.isLeaving, .flag,
             "The member still serves traffic, but doesn't count for a VIP's `announce` and `healthPort`"

@@ -29,6 +29,8 @@ package struct Pool: Sendable, Equatable {
     package var ownership = Ownership()
     package var algorithm = Algorithm.roundRobin
     package var locality = Locality.any
+    /// The availability zone of each host, for ``PoolMember/forZones``. Unrelated to tunnel zones.
+    package var hostZones: [String: String] = [:]
     /// Seconds that a client sticks to its member after its last new connection; `nil` balances each connection.
     package var persistence: UInt32?
     package var members: [PoolMember] = []
@@ -38,6 +40,8 @@ package struct Pool: Sendable, Equatable {
     package var appliedStates: [String: PoolMember.State] = [:]
 
     package static let membersPerPool = 1024
+    /// The first command format with members that hosts or availability zones prefer.
+    package static let preferencesFormat: UInt8 = 16
     /// The longest ``persistence``, in seconds: a day.
     package static let longestPersistence: UInt32 = 86_400
 
@@ -66,6 +70,10 @@ package struct PoolMember: Sendable, Hashable {
     package var isLocal = false
     /// The member's host for ``Pool/locality``, in place of that of its port.
     package var host: String?
+    /// The ingress hosts that prefer this member, by name and by ``Pool/hostZones``. A host tries the members that name it,
+    /// then those that name its zone, and then all.
+    package var forHosts: Set<String> = []
+    package var forZones: Set<String> = []
     package var isLeaving = false
     /// `nil` keeps the packet's destination port.
     package var port: UInt16?

@@ -107,6 +107,7 @@ private struct WorkloadIndex {
                 for address in port.serverAddresses(leases) {
                     var member = PoolMember(address, port: entry.port, weight: entry.weight, state: entry.state)
                     (member.selected, member.isLeaving) = (port.path, entry.isLeaving)
+                    (member.forHosts, member.forZones) = (entry.forHosts, entry.forZones)
                     if names.insert(member.name).inserted { members.append(member) }
                 }
             }
