@@ -78,6 +78,15 @@ class Workloads(contextlib.ExitStack):
     def nodes(self):
         return [self.node(name) for name in NODES]
 
+    def set_zones(self, **zones):
+        """Labels Nodes with availability zones until the test ends."""
+        def label(node, zone):
+            self.api.patch("nodes", node, {"metadata": {"labels": {"topology.kubernetes.io/zone": zone}}})
+
+        for node, zone in zones.items():
+            label(node, zone)
+            self.callback(label, node, None)
+
     def create(self, resource, name, namespace="default", labels=None, annotations=None, **body):
         metadata = {"name": name, "labels": TEMPORARY | (labels or {}), "annotations": annotations}
         return self.api.create(resource, {"metadata": metadata, **body}, namespace)

@@ -17,6 +17,7 @@ def test_upgrade_breaks_no_connection(k):
         k.testbed.wait_rolled_out()
 
     helm("upgrade", "selvage", k.testbed.work / "Packaging/helm/selvage", "--reuse-values", f"--set=loadBalancer.addresses={{{','.join(BALANCER_RANGES)}}}")
+    k.set_zones(n1="west", n2="west", n3="east")
     pods = a, b, d = k.pods("abd")
     n1, n2, _ = k.nodes()
     for server in INTERNET, n1, n2:
@@ -30,9 +31,10 @@ def test_upgrade_breaks_no_connection(k):
         until(lambda: assigned(k, service).addresses.get(4) == "192.0.2.109", "the pinned address")
         front = assigned(k, service)
     _, ranged = balancer(k, [d], loadBalancerSourceRanges=["198.19.0.0/16", "fdc0:5e1f:a9e0:1::/112"])
+    zonal = k.service([b, d], trafficDistribution="PreferSameZone")
     batch = (probes([a, b, n2, INTERNET], [n2], 8080, [agent]) + probes([a, b, n2, INTERNET], [n2], service.node_port, [d])
              + probes([b, n2, INTERNET], [front], 8000, [d]) + probes([n2], [ranged], 8000, [d])
-             + probes([b], [n1], 80, [n1]) + probes([b], [n2], 80, [n2]))
+             + probes([b], [n1], 80, [n1]) + probes([b], [n2], 80, [n2]) + probes([a], [zonal], 8000, [b, d]))
     expect("all paths work", batch)
     connections = {probe: k.enter_context(probe.client.connect(probe.address, probe.port, seconds=5)) for probe in batch if probe.protocol == "TCP"}
 
@@ -46,6 +48,7 @@ def test_upgrade_breaks_no_connection(k):
         assert broken() == []
         values("finishUpgradeAfter=1s")
         expect("once it is finished, a pod keeps its address at its node", probes([b], [n2], 80, [n2], keeps_address=True))
+        expect("and zone hints take effect", probes([a], [zonal], 8000, [b]), times=8)
     assert broken() == []
     expect("new connections work", batch)
     assert assigned(k, service) == front

@@ -4,17 +4,8 @@ from probes import expect, probes
 from workloads import INTERNET
 
 
-def set_zones(k, **zones):
-    def label(node, zone):
-        k.api.patch("nodes", node, {"metadata": {"labels": {"topology.kubernetes.io/zone": zone}}})
-
-    for node, zone in zones.items():
-        label(node, zone)
-        k.callback(label, node, None)
-
-
 def test_same_zone(k):
-    set_zones(k, n1="west", n2="west", n3="east")
+    k.set_zones(n1="west", n2="west", n3="east")
     a, b, d = k.pods("abd")
     n1, _, n3 = k.nodes()
     service = k.service([b, d], type="NodePort", trafficDistribution="PreferSameZone")
@@ -22,14 +13,14 @@ def test_same_zone(k):
            probes([a, n1], [service], 8000, [b]) + probes([d, n3], [service], 8000, [d]), times=4)
     expect("a NodePort uses those of its node's zone",
            probes([INTERNET], [n1], service.node_port, [b]) + probes([INTERNET], [n3], service.node_port, [d]), times=4)
-    set_zones(k, n1="east")
+    k.set_zones(n1="east")
     expect("a node follows its zone label", probes([a], [service], 8000, [d]), times=8)
-    set_zones(k, n1="north")
+    k.set_zones(n1="north")
     expect_spread("a zone without endpoints uses all", probes([a], [service], 8000, [b, d]))
 
 
 def test_same_node(k):
-    set_zones(k, n1="west", n2="west", n3="east")
+    k.set_zones(n1="west", n2="west", n3="east")
     a, b, c, d = k.pods("abcd")
     service = k.service([a, b, d], trafficDistribution="PreferSameNode")
     expect("a pod uses the endpoints of its node", probes([c], [service], 8000, [b]), times=8)
@@ -41,7 +32,7 @@ def test_same_node(k):
 
 def test_hints_for_other_places(k):
     """The topology mode Auto lends endpoints to other zones. It needs more Nodes than we have, so the test writes the hints."""
-    set_zones(k, n1="west", n2="west", n3="east")
+    k.set_zones(n1="west", n2="west", n3="east")
     a, b, d = k.pods("abd")
     service = k.service([], selector=None)
     k.endpoints(service, [b, d])
