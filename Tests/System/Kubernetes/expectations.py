@@ -38,17 +38,17 @@ def expect_open(what, connections, server):
     check(what)
 
 
-def resolves(client, name, family, address, protocol):
+def resolves(client, name, family, address, protocol, server=DNS):
     labels = b"".join(bytes([len(label)]) + label.encode() for label in f"{name}.default.svc.cluster.local.".split("."))
     query = struct.pack("!6H", 1, 0x100, 1, 0, 0, 0) + labels + struct.pack("!HH", {4: 1, 6: 28}[family], 1)
-    with client.connect(DNS, 53, protocol, seconds=3) as connection:
+    with client.connect(server, 53, protocol, seconds=3) as connection:
         connection.send(struct.pack("!H", len(query)) + query if protocol == "TCP" else query)
         return socket.inet_pton(FAMILIES[family], address) in connection.recv(4096)
 
 
-def expect_dns(client, name, target):
+def expect_dns(client, name, target, server=DNS):
     for query in [(family, address, protocol) for family, address in target.addresses.items() for protocol in PROTOCOLS]:
-        until(lambda query=query: resolves(client, name, *query), f"{client} resolving {name} to {query[1]} over {query[2]}", 60)
+        until(lambda query=query: resolves(client, name, *query, server), f"{client} resolving {name} to {query[1]} over {query[2]}", 60)
     check(f"{client} resolves {name} by cluster DNS")
 
 

@@ -5,9 +5,12 @@ import shutil
 import urllib.request
 from pathlib import Path
 
+import guide
+import yaml
 from api import SERVER, path
 from cluster import CRASHES, Cluster
 from images import with_binary, with_other_architecture
+from kubeadm import KubeadmTestbed
 from testbed import (
     NODES,
     POD_NETWORKS,
@@ -185,6 +188,25 @@ class Published(Helm):
         until(lambda: urllib.request.urlopen(f"https://{REGISTRY}/v2/"), "the start of the registry")
 
 
+class Kubeadm(KubeadmTestbed, Helm):
+    """A kubeadm cluster, on which the commands of the installation guide install the chart."""
+    mode, families = "kubeadm", (4, 6)
+
+    def helm_install(self, *values: str) -> None:
+        server = yaml.safe_load(self.kubeconfig.read_text())["clusters"][0]["cluster"]["server"]
+        guide.follow("helm install", {
+            "cd /usr/share/doc/selvage": "cd .", f"https://{SERVER}": server,
+            ",".join(POD_NETWORKS): ",".join(self.in_family_order(POD_NETWORKS))})
+        if values:
+            self.helm_upgrade(*values)
+        self.wait_rolled_out()
+        run("kubectl", "-n", "kube-system", "rollout", "status", "deployment/coredns", "--timeout=5m")
+
+
+class KubeadmIPv6(Kubeadm):
+    mode, families = "kubeadm-ipv6", (6, 4)
+
+
 class Tenant(WithSelvage):
     """An existing Selvage cluster that serves Kubernetes as one tenant, with the least RBAC rights."""
     mode, tenant = "tenant", "k8s"
@@ -254,7 +276,7 @@ class Tenant(WithSelvage):
             assert is_running(self.pid(node, "selvage")), f"Selvage on {node} has exited"
 
 
-MODES = {kind.mode: kind for kind in (Peer, Helm, Release, Published, Tenant)}
+MODES = {kind.mode: kind for kind in (Peer, Helm, Release, Published, Kubeadm, KubeadmIPv6, Tenant)}
 
 
 def running_testbed():

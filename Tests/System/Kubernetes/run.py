@@ -22,7 +22,7 @@ import traceback
 from pathlib import Path
 
 sys.path[1:1] = [str(Path(__file__).resolve().parents[1] / directory) for directory in (".", "Cluster")]
-from networks import IMAGE, MODES, running_testbed
+from networks import IMAGE, MODES, Helm, running_testbed
 from testbed import HERE, NODES, isolate
 
 
@@ -62,7 +62,7 @@ def main():
     parser.add_argument("--control-planes", type=int, default=1, metavar="N", help="how many Nodes get the control plane's label")
     parser.add_argument("--keep", default="", metavar="FILE")
     options = parser.parse_intermixed_args()
-    if options.mode in ("helm", "release", "published") and not options.image.exists():
+    if issubclass(MODES[options.mode], Helm) and not options.image.exists():
         parser.error(f"{options.image} doesn't exist: run make image")
     isolate(options.keep)
     testbed = MODES[options.mode]()

@@ -13,6 +13,9 @@ SHORT = [
     *(f"test_services.py::test_{name}" for name in ("cluster_ip", "headless_label", "hairpin", "node_port", "no_endpoints")),
     "test_hints.py::test_same_zone", "test_chart.py::test_nodes_reply_to_kube_proxys_health_check",
     "test_policies.py::test_first_packet", "test_random_policies.py", "test_chart.py::test_a_worker_changes_only_its_own_node"]
+ON_KUBEADM = [
+    "test_kubeadm.py", *(f"test_pods.py::test_{name}" for name in ("connectivity", "egress")),
+    *(f"test_services.py::test_{name}" for name in ("cluster_ip", "node_port"))]
 CONTRACTS = [f"test_{name}.py" for name in ("pods", "services", "hints", "balancers", "policies", "controller")]
 
 
@@ -34,6 +37,14 @@ def test_short(script):
     case(RUN, "tenant", *CONTRACTS, "test_tenant.py", name="tenant"),
 )
 def test_contracts(script):
+    script.run()
+
+
+@mark.long
+@mark.userspace
+@scripts(case(RUN, "kubeadm", *ON_KUBEADM, name="ipv4_first"), case(RUN, "kubeadm-ipv6", *ON_KUBEADM, name="ipv6_first"))
+def test_kubeadm(script):
+    """The kernel datapath's guest has no CPU time for a control plane."""
     script.run()
 
 
