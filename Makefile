@@ -51,7 +51,7 @@ SUITES = lint unit sim compatibility cluster hosts examples docs console encrypt
 LONG_SUITES = parity upgrade operation integrations platforms guests fuzz races
 
 .PHONY: build help lab test test-system test-all tests $(SUITES) $(LONG_SUITES) faults budgets timing bench scale soak reference fuzzer deb static dist image test-image install uninstall clean need-root \
-	kubernetes-programs container-roots
+	kubernetes-programs container-roots conformance need-e2e
 # Prerequisites are in order: first the check for root, then the packages, then the build.
 .NOTPARALLEL:
 
@@ -141,6 +141,12 @@ bench: need-root setup-bench test-image         ## benchmark Selvage against oth
 scale: need-root setup-test-system build        ## measure full and busy clusters (ONLY="flows ports:250" for parts)
 	python3 -B Tests/Bench/scale.py $(BIN) $(ONLY)
 
+# Make would expand the dollar signs of a regular expression.
+conformance: export SELVAGE_FOCUS := $(value FOCUS)
+conformance: need-e2e need-root setup-test-system test-image  ## Kubernetes' own network tests on kubeadm (E2E=FILE IMAGES=ARCHIVE FAMILY=6 FOCUS=REGEX)
+	Tests/System/Kubernetes/conformance.py $(BIN) "$$E2E" $(RESULTS) $(FAMILY:%=--family=%) $(IMAGES:%=--images=%) \
+		$${SELVAGE_FOCUS:+"--focus=$$SELVAGE_FOCUS"}
+
 MINUTES ?= 60
 soak: need-root setup-soak build                ## soak test: an hour of churn that must not affect another tenant (MINUTES=N)
 	/usr/bin/python3 -B Tests/Bench/soak.py $(BIN) $(MINUTES) $(RESULTS)
@@ -189,6 +195,10 @@ clean:               ## remove what was built
 
 need-root:
 	@[ "$$(id -u)" = 0 ] || { echo 'These tests need root: sudo env "PATH=$$PATH" make $(MAKECMDGOALS)' >&2; exit 1; }
+
+need-e2e:
+	@[ -n "$$E2E" ] || { echo "Name Kubernetes' test program e2e.test: make conformance E2E=FILE. CONTRIBUTING.md has the details." >&2; exit 1; }
+	@[ -f "$$E2E" ] && [ -x "$$E2E" ] || { echo "E2E=$$E2E isn't an executable file." >&2; exit 1; }
 
 setup-%:
 	@.ci/setup $*

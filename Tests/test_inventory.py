@@ -24,7 +24,7 @@ SUPPORT = {
                      "neighbors.sh tracking.sh traffic.sh",
     "System/Integrations": "burst cloud.py guest keystone pod rack.py root token-proxy within",
     "System/Kernel": "complete-kernel lib.sh uml",
-    "System/Kubernetes": "guide.py kubeadm.py "
+    "System/Kubernetes": "conformance.py e2e.py e2e-stand-in guide.py kubeadm.py "
                          "api.py balancers.py boot chart.py configure InCluster/conftest.py expectations.py generator.py images.py isolate networks.py "
                          "oracle.py probes.py programs random_policies.py mock_*.py outside.py testbed.py workloads.py",
     "System/Lab": "boundary.py crossings.py echo.py eventually.sh forge.py frames.py hosts.py lib.sh pairs.sh "
