@@ -3,6 +3,7 @@ import urllib.request
 
 import guide
 from expectations import Application, expect_dns
+from harness.markdown import first_missing_line
 from networks import BALANCER_RANGES
 from probes import family_of
 from pytest import mark
@@ -46,7 +47,7 @@ def test_the_guide(k: Workloads) -> None:
     assert pods & set(output.splitlines()), "wget didn't print the name of a pod"
     assert k.api.get("services", "web")["spec"]["clusterIP"] in output, "`selvage get vips` lacks the ClusterIP"
 
-    assert "only-frontends: drop" in guide.follow("kind: NetworkPolicy"), "`selvage trace` doesn't name the policy"
+    assert first_missing_line(guide.block("denied:").splitlines(), guide.follow("kind: NetworkPolicy")) is None
 
     guide.follow("helm upgrade", {BALANCER_RANGES[0]: k.testbed.in_family_order(BALANCER_RANGES)[0]})
     [ingress] = until(lambda: k.api.get("services", "web")["status"]["loadBalancer"].get("ingress"), "the assignment of an address", 300)
