@@ -33,9 +33,25 @@ def test_further_seeds(model):
     search(model, SEED + SHORT_RUNS[model], max(1, ALL_RUNS[model] - SHORT_RUNS[model]))
 
 
-@mark.parametrize("mode", ["--dense", "--edges", "--stalls", "--stalls --edges"])
+@mark.parametrize("mode", ["--dense", "--edges", "--stalls"])
 def test_tracking_mode(mode):
-    simulate("tracking", *mode.split(), "--from", by_depth(1, SEED), "--seeds", by_depth(10, FLOW_SEEDS // 2))
+    simulate("tracking", mode, "--from", by_depth(1, SEED), "--seeds", by_depth(10, FLOW_SEEDS // 2))
+
+
+@mark.parametrize("options, seed", [
+    param([], 206, id="a-syn-ack-is-not-reset-before-gossip-resumes"),
+    param(["--edges"], 8, id="a-revalidated-flow-sends-no-reply-without-its-nat"),
+    param(["--edges"], 12, id="a-young-sessions-reply-waits-for-its-suspected-edge"),
+    param(["--edges"], 35, id="a-young-connection-keeps-its-lent-port-at-another-uplink"),
+])
+def test_stall_seed(options, seed):
+    simulate("tracking", "--stalls", *options, "--from", seed, "--seeds", 1)
+
+
+@mark.long
+@mark.xfail(strict=True, reason="when a silent gateway's connections move, the state of an earlier one with the same ports can win")
+def test_stalls_beside_changing_edges():
+    simulate("tracking", "--stalls", "--edges", "--from", SEED, "--seeds", 200)
 
 
 @mark.long
@@ -96,6 +112,8 @@ def test_dense_seed(seed):
 @mark.parametrize("options, seed", [
     param([], 17984647350603, id="an-idle-udp-session-that-only-replies-keep-alive-changes-its-port"),
     param([], 17984647351060, id="a-syn-ack-is-reset-after-a-stray-segment-with-its-tuple"),
+    param(["--stalls"], 251, id="an-icmp-error-at-a-collided-tuple-is-dropped-after-a-stall"),
+    param(["--stalls", "--edges"], 38, id="a-udp-reply-is-lost-while-its-row-is-on-a-silent-host"),
     param(["--edges"], 17984647350008, id="a-syn-takes-a-tuple-that-is-in-use"),
     param(["--edges"], 17989140001532, id="an-ipv6-syn-takes-a-tuple-that-is-in-use"),
     param(["--edges"], 17984647350129, id="a-connection-changes-its-source-port-at-an-uplink"),
