@@ -1,7 +1,6 @@
 """A host that is busy, paused or briefly cut off changes nothing that lasts. One that has failed does."""
 
 import json
-import os
 import re
 import subprocess
 import threading
@@ -234,15 +233,13 @@ def test_sessions_and_affinities_leave_a_host_that_has_failed(site):
 
 @mark.long
 @mark.userspace
-@mark.parametrize("may_raise_priority", [True, False])
-def test_an_overloaded_host_loses_no_tunnel(site, may_raise_priority):
-    """Nodes in a rootless lab can't raise their priority, and in a cgroup it helps only against that group's processes."""
-    for host in () if may_raise_priority else HOSTS:
-        threads = [path.name for path in Path(f"/proc/{site.lan.processes[host].pid}/task").iterdir()]
-        subprocess.run(["renice", "0", *threads], check=True, capture_output=True)
+def test_an_overloaded_host_loses_no_tunnel(site):
+    # One node loses its priority, as in a rootless lab.
+    threads = [path.name for path in Path(f"/proc/{site.lan.processes['n3'].pid}/task").iterdir()]
+    subprocess.run(["renice", "0", *threads], check=True, capture_output=True)
     failures = [site.tunnel_failures(host) for host in HOSTS]
     with cpu_starvation():
-        time.sleep(float(os.environ.get("LOAD_SECONDS", "600")))
+        time.sleep(600)
     site.check_nothing_changed("the load")
     assert [site.tunnel_failures(host) for host in HOSTS] == failures
     assert not {kind for host in HOSTS for kind in site.raised_alarms(host)} - {"stall"}

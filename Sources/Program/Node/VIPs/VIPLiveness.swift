@@ -4,7 +4,8 @@
 package struct VIPLiveness {
     /// The time that a node may take to restart. Its host keeps forwarding open connections meanwhile.
     static let restartGrace: UInt64 = 10_000_000_000
-    private static let silenceGrace: UInt64 = 1_000_000_000
+    /// With the detection before it and the election after it, a VIP moves within two seconds.
+    private static let silenceGrace: UInt64 = 600_000_000
 
     package private(set) var lost: Set<String> = []
     /// Whether this host has no working tunnel, although others have.
