@@ -85,12 +85,12 @@ extension Agent {
 
     /// Whether a host that hasn't failed was silent, or this node was stalled, at any time within the last `nanoseconds`.
     ///
-    /// - Parameter host: `nil` to consider only this node.
+    /// - Parameter host: `nil` for any host.
     package func wasInterrupted(toward host: String?, within nanoseconds: UInt64) -> Bool {
         let now = monotonicNanoseconds()
         if stalls.duration(within: nanoseconds, now: now) > 0 { return true }
-        guard let host else { return false }
-        return isSuspected(host: host) || prober.wasInterrupted(host, within: nanoseconds, now: now)
+        let isSilent = host.map(isSuspected(host:)) ?? state.suspectsAnyHost
+        return isSilent || prober.wasInterrupted(host, within: nanoseconds, now: now)
     }
 
     package var stalls: StallLog { prober.stalls }

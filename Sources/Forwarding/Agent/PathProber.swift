@@ -252,10 +252,12 @@ package final class PathProber: Sendable {
     }
 
     /// Whether probes from a host were missing on one of its working tunnels, at any time within `period`.
-    func wasInterrupted(_ host: String, within period: UInt64, now: UInt64) -> Bool {
+    ///
+    /// - Parameter host: `nil` for any host.
+    func wasInterrupted(_ host: String?, within period: UInt64, now: UInt64) -> Bool {
         state.withLock { state in
             state.monitor.statuses.contains { status in
-                guard status.state == .up, state.targets[status.path]?.host == host,
+                guard status.state == .up, host == nil || state.targets[status.path]?.host == host,
                     let times = state.times[status.path]
                 else { return false }
                 return now > times.overdue || times.interruptionEnd + period > now

@@ -36,6 +36,8 @@ package final class RouterMonitor: Sendable {
         var watch: HealthWatch
         var monitor: HealthMonitor
         var timer: RepeatedTask
+        /// The end of the first check in the current series of unanswered ones, monotonic nanoseconds.
+        var unansweredSince: UInt64?
     }
     /// Used only on the event loop.
     private struct State {
@@ -60,6 +62,8 @@ package final class RouterMonitor: Sendable {
 
     /// Silence of the router after which the silence of members says nothing about their health, nanoseconds.
     private static let trust: UInt64 = 2_500_000_000
+    /// Time after which unanswered checks count despite any excuse, nanoseconds. Frequent stalls would hide a dead member.
+    private static let longestExcuse: UInt64 = 10_000_000_000
 
     /// Opens a network namespace behind a port of the router.
     ///
@@ -177,10 +181,14 @@ package final class RouterMonitor: Sendable {
 
     private func take(_ result: MemberResult, _ target: Target, _ monitor: HealthMonitor, began: UInt64) {
         guard state.value.watched[target]?.monitor == monitor else { return }
-        if !result.isGood, result.isSilence,
-            silence > RouterMonitor.trust || isExcused(target, monotonicNanoseconds() - began)
-        {
-            return
+        if !result.isGood, result.isSilence {
+            if silence > RouterMonitor.trust { return }
+            let now = monotonicNanoseconds()
+            let since = state.value.watched[target]?.unansweredSince ?? now
+            state.value.watched[target]?.unansweredSince = since
+            if now - since < RouterMonitor.longestExcuse, isExcused(target, now - began) { return }
+        } else {
+            state.value.watched[target]?.unansweredSince = nil
         }
         let milliseconds = wallMilliseconds()
         let isNews =

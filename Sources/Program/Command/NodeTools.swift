@@ -166,7 +166,8 @@ struct TunnelsCommand: ReportingCommand {
         commandName: "tunnels", abstract: "Show the state of the tunnels between hosts.",
         discussion: """
             Hosts monitor each tunnel with BFD (RFC 5880). A tunnel is declared down if no probe arrives within the \
-            time shown under DOWN AFTER. Routes through a host that is down are skipped if another route is available.
+            time shown under DOWN AFTER. Routes through a host that is down are skipped if another route keeps the \
+            source address, and otherwise after 10 seconds.
 
                 selvage tunnels --host h2
             """)

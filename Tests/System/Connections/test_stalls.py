@@ -232,6 +232,20 @@ def test_sessions_and_affinities_leave_a_host_that_has_failed(site):
 
 
 @mark.long
+def test_frequent_stalls_hide_no_dead_member(site):
+    (checker,) = {match for host in HOSTS for match in re.findall(r"health checks assigned host=(\w+)", site.lan.log(host))}
+    member = site.servers[HOSTS[HOSTS.index(checker) - 1]]
+    sh(member.place, "nft 'table inet off { chain input { type filter hook input priority 0; policy drop; }; }'")
+
+    def is_found_after_a_stall():
+        with paused_nodes(site.lan, checker):
+            time.sleep(0.35)
+        return f"member {member.addresses[4]} is down" in site.lan.log(checker)
+
+    wait_until(is_found_after_a_stall, "the member's failure", 25, pause=0.5)
+
+
+@mark.long
 @mark.userspace
 def test_an_overloaded_host_loses_no_tunnel(site):
     # One node loses its priority, as in a rootless lab.

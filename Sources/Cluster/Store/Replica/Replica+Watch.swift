@@ -202,7 +202,8 @@ extension Replica {
         let lagging = all.filter { !$0.isDown && ($0.node != id || ownShortfall == nil) }
         alarms.set(
             .lagging, lagging.map { Alarm(.lagging, about: transport.name(of: $0.node), $0.cause, remedy: $0.remedy) })
-        let lost = all.filter { raft.members.voters.contains($0.node) }
+        // A node that gets the leader's findings isn't down any more.
+        let lost = all.filter { raft.members.voters.contains($0.node) && !($0.isDown && $0.node == id) }
         var reserve = raft.status.leader == nil ? nil : Self.reserveAlarm(lost, voters: raft.members.voters)
         if lost.allSatisfy(\.isDown) { reserve?.downHosts = lost.map { transport.name(of: $0.node) } }
         alarms.set(.reserve, reserve)

@@ -11,6 +11,7 @@ extension NodeResponder: OpenStackNode {
     func forwardingPorts(on hosts: Set<String>) async -> ForwardingPorts {
         let living = hosts.subtracting(agent.reach().dead).sorted()
         var found = ForwardingPorts()
+        found.silent = hosts.filter(agent.isSuspected(host:)).sorted()
         for (host, status) in zip(living, await living.concurrentMap { await status(of: $0) }) {
             guard let status else {
                 found.silent.append(host)

@@ -18,7 +18,7 @@ package struct PathAlarms {
     /// Set if the node connects from another address than its recorded one, and doesn't reply at that.
     package var moved: (from: IPAddress, to: IPAddress)?
 
-    /// Time within which probes count as arriving. A tunnel that is down has one a second.
+    /// Time within which probes count as arriving. A tunnel that is down has one a second, unless its interval is longer.
     private static let probeSeconds = 2.5
     /// Time without any full-size probe before the alarm. One is sent each second.
     private static let fullSizeSeconds = 6.0
@@ -63,7 +63,7 @@ package struct PathAlarms {
                 .tunnels, about: host, "the node of \(host) has stopped, so new connections to its workloads may fail",
                 remedy: "start the node of \(host)")
         }
-        if tunnel.silenceSeconds ?? .infinity < Self.probeSeconds {
+        if tunnel.silenceSeconds ?? .infinity < max(Self.probeSeconds, tunnel.detectionSeconds * 5 / 6) {
             return Alarm(
                 .tunnels, about: host, "\(down): its packets arrive, but it receives none from this host",
                 remedy: "open \(service) from \(tunnel.local) on \(host), and along the path")
