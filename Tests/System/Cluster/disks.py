@@ -41,6 +41,7 @@ class Scene(Hosts):
     def __init__(self, binary, directory):
         super().__init__(binary, directory)
         self.sender = None
+        self.paused = set()
         self.library = f"{directory}/syncs.so"
         sh("cc", "-shared", "-fPIC", "-o", self.library, os.path.dirname(os.path.abspath(__file__)) + "/syncs.c")
 
@@ -106,7 +107,9 @@ class Scene(Hosts):
         def is_well(name):
             status = self.status(name)
             voters = [node["name"] for node in status["nodes"] if node["role"] == "voter" and node["status"] == "up"]
-            return status.get("leader") and voters == self.names and not status["alarms"] and not self.alarms(name)
+            # A node reports its own pause for a minute.
+            alarms = self.alarms(name).keys() - ({"stall"} if name in self.paused else set())
+            return status.get("leader") and voters == self.names and not status["alarms"] and not alarms
         return wait_for(lambda: all(is_well(name) for name in self.names), 25, "a cluster without alarms")
 
     def fill(self, name):
@@ -126,8 +129,12 @@ class Scene(Hosts):
     def syncs(self, name, how):
         return pathlib.Path(f"{self.directory}/{name}.{how}")
 
-    def save(self, name, copy):
+    def pause(self, name):
+        self.paused.add(name)
         self.processes[name].send_signal(signal.SIGSTOP)
+
+    def save(self, name, copy):
+        self.pause(name)
         shutil.copytree(self.data(name), self.data(copy))
         self.processes[name].send_signal(signal.SIGCONT)
 
@@ -203,7 +210,7 @@ def restored(c):
     # Only n1 and n2 have the next change. n2 forgets it, and must not elect n3.
     c.end("n3")
     c.put("n1", "acknowledged")
-    c.processes["n1"].send_signal(signal.SIGSTOP)
+    c.pause("n1")
     c.restore("n2", "copy")
     c.start("n3")
     check("an old copy abstains, and says whom it needs",
