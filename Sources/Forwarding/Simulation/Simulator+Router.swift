@@ -157,9 +157,7 @@ extension Simulator {
                 ? .wideRoutes(router: router.tag) : .routes(router: router.tag, near: destination))
         current.hasSkippedRoute = false
         var chosen = choose(staticMatch, learned, destination, root: root, router)
-        if current.hasSkippedRoute {
-            chosen = reconsider(chosen, place) { $0.choose(staticMatch, learned, destination, root: root, router) }
-        }
+        if current.hasSkippedRoute { chosen = reconsider(chosen, to: destination, from: index, place) }
         guard let (record, prefixLength) = chosen else {
             if isTracing { note("router", router: port.device, "no route to \(destination)") }
             drop(.noRoute, at: index)
@@ -211,14 +209,19 @@ extension Simulator {
 
     /// The route by which a port's router sends packets of its own.
     mutating func ownRoute(to destination: IPAddress, from index: Int32) -> RouteRecord? {
-        let port = portRecords[Int(index)]
-        guard port.isRouter else { return nil }
-        let router = routerRecords[Int(port.device)]
+        guard portRecords[Int(index)].isRouter else { return nil }
+        let route = lookUpRoute(to: destination, from: index)?.route
+        return route?.action == .forward ? route : nil
+    }
+
+    /// - Parameter index: any port of the router.
+    @inline(never)
+    mutating func lookUpRoute(to destination: IPAddress, from index: Int32) -> ChosenRoute? {
+        let router = routerRecords[Int(portRecords[Int(index)].device)]
         let root = destination.family == .ipv6 ? router.root6 : router.root4
         let staticMatch = fabric.routing.lookup(destination, root: root)
         let learned = LearnedLookup(fabric, router.tag, destination)
-        let route = choose(staticMatch, learned, destination, root: root, router)?.route
-        return route?.action == .forward ? route : nil
+        return choose(staticMatch, learned, destination, root: root, router)
     }
 
     private mutating func forward(

@@ -49,13 +49,13 @@ extension Simulator {
     /// Returns the route to use after a lookup has skipped some.
     @inline(never)
     mutating func reconsider(
-        _ substitute: ChosenRoute?, _ place: FilterContext, lookUp: (inout Simulator) -> ChosenRoute?
+        _ substitute: ChosenRoute?, to destination: IPAddress, from port: Int32, _ place: FilterContext
     ) -> ChosenRoute? {
         let before = avoidedHosts
         defer { avoidedHosts = before }
         let assumedForSubstitute = assumed
         avoidedHosts = .failed
-        let usual = lookUp(&self)
+        let usual = lookUpRoute(to: destination, from: port)
         if let substitute, let usual, source(by: substitute.route, place) == source(by: usual.route, place) {
             assumed = assumedForSubstitute
             return substitute
@@ -63,7 +63,7 @@ extension Simulator {
         if let usual { return usual }
         // No other route is left, so use those whose hosts have failed.
         avoidedHosts = .none
-        return lookUp(&self)
+        return lookUpRoute(to: destination, from: port)
     }
 
     private mutating func source(by route: RouteRecord, _ place: FilterContext) -> Source {
