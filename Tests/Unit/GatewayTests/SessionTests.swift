@@ -60,6 +60,26 @@ import Wire
         }
         #expect(isTold, "\(neighbor.peers)")
     }
+
+    @Test(arguments: Uplink.Daemon.allCases)
+    func `routes with the community GRACEFUL_SHUTDOWN cost more than any preference`(_ kind: Uplink.Daemon) throws {
+        var plan = try Uplinks.plan(Uplinks.lone)
+        plan.uplink.daemon = kind
+        let neighbor = try OutsideRouter(of: plan, isShuttingDown: true)
+        defer { neighbor.remove() }
+        let costs = Mutex<[Prefix: UInt32]>([:])
+        let uplink = try neighbor.host.inside { [plan] in
+            try UplinkDaemon(
+                plan, directory: neighbor.directory + "/uplinks",
+                report: { changes in costs.withLock { for (prefix, route) in changes { $0[prefix] = route.metric } } })
+        }
+        defer { uplink.close() }
+        try neighbor.start()
+        // The local preference is the most significant part of a cost.
+        let lowestPreference: UInt32 = 4095 << 19
+        let areDemoted = eventually { costs.withLock { $0.values.count { $0 >= lowestPreference } } == 2 }
+        #expect(areDemoted, "\(costs.withLock { $0 })")
+    }
 }
 
 private func eventually(_ condition: () -> Bool) -> Bool {
@@ -86,7 +106,10 @@ private final class OutsideRouter: Sendable {
     private let process = Mutex<BirdProcess?>(nil)
     private var files: BirdFiles { BirdFiles(directory + "/neighbor") }
 
-    init(of plan: UplinkPlan) throws {
+    private let isShuttingDown: Bool
+
+    init(of plan: UplinkPlan, isShuttingDown: Bool = false) throws {
+        self.isShuttingDown = isShuttingDown
         host = try NetworkNamespace.make("a host")
         directory = FileManager.default.temporaryDirectory.appending(path: "selvage-\(UUID().uuidString)").path
         try FileManager.default.createDirectory(atPath: directory, withIntermediateDirectories: true)
@@ -129,10 +152,11 @@ private final class OutsideRouter: Sendable {
     }
 
     private func configuration(hasLiveness: Bool) -> String {
+        let tag = isShuttingDown ? " { bgp_community.add((65535, 0)); }" : ""
         let head = [
             "router id 100.64.1.1;", "graceful restart wait 1;", "protocol device {}",
-            "protocol static { ipv4; route \(Self.routes[0]) blackhole; }",
-            "protocol static { ipv6; route \(Self.routes[1]) blackhole; }",
+            "protocol static { ipv4; route \(Self.routes[0]) blackhole\(tag); }",
+            "protocol static { ipv6; route \(Self.routes[1]) blackhole\(tag); }",
         ]
         var peers = ours
         if !hasLiveness { for place in peers.indices { peers[place].liveness = nil } }

@@ -83,6 +83,8 @@ struct BirdPeers {
         return [
             "if net ~ [ \(never) ] then reject", Self.set(peer.refused, family).map { "if net ~ \($0) then reject" },
             Self.only(peer.accepted, family), "bgp_local_pref = \(peer.preference)",
+            // GRACEFUL_SHUTDOWN (RFC 8326): the peer is about to go down for maintenance.
+            "if (65535, 0) ~ bgp_community then bgp_local_pref = 0",
         ]
     }
 

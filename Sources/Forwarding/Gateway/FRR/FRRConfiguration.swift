@@ -116,13 +116,22 @@ struct FRRConfiguration: Equatable {
 
         lines += ["route-map \(name)_in deny 5", match(nowhere), "exit"]
         if let refused { lines += ["route-map \(name)_in deny 10", match(refused), "exit"] }
-        if peer.accepted.isEmpty || accepted != nil {
-            lines.append("route-map \(name)_in permit 20")
+        func permit(_ sequence: Int, preference: some BinaryInteger, community: String? = nil) {
+            guard peer.accepted.isEmpty || accepted != nil else { return }
+            lines.append("route-map \(name)_in permit \(sequence)")
             if let accepted { lines.append(match(accepted)) }
-            lines.append(" set local-preference \(peer.preference)")
+            if let community { lines.append(" match community \(community)") }
+            lines.append(" set local-preference \(preference)")
             if family == .ipv6 { lines.append(" set ipv6 next-hop prefer-global") }
             lines.append("exit")
         }
+        // FRRouting itself honors GRACEFUL_SHUTDOWN only from external peers.
+        let shutdownList = peer.system == speaker.system ? "bgp community-list standard \(name)_shutdown" : nil
+        if let shutdownList {
+            lines.append("\(shutdownList) permit graceful-shutdown")
+            permit(15, preference: 0, community: "\(name)_shutdown")
+        }
+        permit(20, preference: peer.preference)
         if peer.told.isEmpty || told != nil {
             lines += ["route-map \(name)_out permit 10", " match tag \(mark)"]
             if let told { lines.append(match(told)) }
@@ -144,7 +153,7 @@ struct FRRConfiguration: Equatable {
         return Piece(
             lines: lines,
             removal: ["no route-map \(name)_in", "no route-map \(name)_out"]
-                + lists.map { "no \(keyword) prefix-list \($0)" })
+                + lists.map { "no \(keyword) prefix-list \($0)" } + (shutdownList.map { ["no \($0)"] } ?? []))
     }
 
     private static func session(with peer: BGPPeer, _ plan: UplinkPlan, _ speaker: BGPSpeaker) -> Piece {
