@@ -35,6 +35,9 @@ package struct EgressPolicy: Sendable, Equatable {
     private static let providers = networks(
         "fd00:ec2::/64", "fd20:ce::254/128", "100.100.100.200/32", "168.63.129.16/32")
     private static let usualMetadata = networks("169.254.169.254/32")
+    /// The resolvers of Google, AWS and Azure. Cluster DNS forwards to its node's resolver.
+    private static let cloudResolvers = networks(
+        "169.254.169.254/32", "fd20:ce::254/128", "169.254.169.253/32", "fd00:ec2::253/128", "168.63.129.16/32")
 
     private(set) var entries: [Entry] = []
     /// The routers of pods on dedicated hosts. They may use any protocol but GRE.
@@ -76,6 +79,12 @@ package struct EgressPolicy: Sendable, Equatable {
     /// services there.
     private mutating func addDedicated(_ router: DevicePath, own: [IPAddress]) {
         dedicated.insert(router)
+        for ipProtocol in [IPProtocol.udp, IPProtocol.tcp] {
+            entries.append(
+                Entry(
+                    router: router, networks: Self.cloudResolvers, ipProtocol: ipProtocol, ports: [PortRange(53, 53)],
+                    verdict: .allowed))
+        }
         let metadata = Self.usualMetadata + Self.providers
         entries.append(Entry(router: router, networks: metadata, verdict: .refused("a metadata service")))
         let linkLocal = Set(own.filter { $0.family == .ipv4 && $0.byte(at: 0) == 169 && $0.byte(at: 8) == 254 })

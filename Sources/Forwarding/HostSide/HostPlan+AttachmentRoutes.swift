@@ -46,7 +46,12 @@ extension HostPlan {
                 return "\(own.network) of the interface \(link)"
             }
         }
-        return desired.tunnelAddresses.union(environment.nodeAddresses).filter(route.contains).min().map {
+        return node(in: route)
+    }
+
+    /// Describes a node whose address lies in a network.
+    func node(in network: Prefix) -> String? {
+        desired.tunnelAddresses.union(environment.nodeAddresses).filter(network.contains).min().map {
             "the node at \($0)"
         }
     }

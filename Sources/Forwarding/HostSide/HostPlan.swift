@@ -89,21 +89,18 @@ package struct HostPlan: Sendable {
         let present = state.addresses[leg.interface] ?? []
         let new = attachment.settings.addresses.filter { own in !present.contains { $0.network == own.network } }
         var attachment = attachment
-        // The leg's route would take the place of the host's own, perhaps the one to the other nodes.
-        let others = state.addresses.merging(network.pairs.map { ($0.name, $0.addresses) }) { $1 }
-        for (link, addresses) in others.sorted(by: { $0.key < $1.key }) where link != leg.interface {
-            guard let other = addresses.first(where: { other in new.contains { $0.network.overlaps(other.network) } })
-            else { continue }
-            let cause =
-                "the host can't be attached to \(attachment.bridge): it overlaps \(other.network) of the interface \(link)"
-            let remedy =
-                podNetwork(of: attachment) == nil
-                ? "attach a bridge with another subnet"
-                : "if a previous CNI plugin has left \(link), remove that plugin and reboot the node; otherwise use another pod network"
+        if let (conflict, link) = conflict(with: new.map(\.network), on: leg.interface) {
+            let cause = "the host can't be attached to \(attachment.bridge): it overlaps \(conflict)"
+            var remedy = "attach a bridge with another subnet"
+            if podNetwork(of: attachment) != nil {
+                let leftover = link.map {
+                    "if a previous CNI plugin has left \($0), remove that plugin and reboot the node; otherwise "
+                }
+                remedy = (leftover ?? "") + "use another pod network"
+            }
             issues.append(Issue(subject: leg.boundInterface, cause: cause, remedy: remedy, isRefusal: true))
             attachment.settings.addresses = present.filter { $0.address.v6?.isLinkLocal != true }
             if attachment.settings.addresses.isEmpty { return }
-            break
         }
         var pair = HostNetwork.Pair(bound: leg.boundInterface, name: leg.interface, mtu: attachment.settings.mtu)
         pair.mac = attachment.settings.mac
@@ -113,6 +110,17 @@ package struct HostPlan: Sendable {
         network.pairs.append(pair)
         descriptions[pair.bound] = "the host's attachment to \(attachment.bridge)"
         attachments.append(attachment)
+    }
+
+    /// What an attachment's new subnets would cut the host off from: a network of another interface, or another node.
+    private func conflict(with subnets: [Prefix], on interface: String) -> (description: String, link: String?)? {
+        let others = state.addresses.merging(network.pairs.map { ($0.name, $0.addresses) }) { $1 }
+        for (link, addresses) in others.sorted(by: { $0.key < $1.key }) where link != interface {
+            if let other = addresses.first(where: { subnets.contains(where: $0.network.overlaps) }) {
+                return ("\(other.network) of the interface \(link)", link)
+            }
+        }
+        return subnets.lazy.compactMap(node(in:)).first.map { ($0, nil) }
     }
 
     private mutating func addEgresses() {

@@ -70,6 +70,40 @@ import Wire
         #expect(first.contains("dnat") && rules.prefix { $0 != first }.contains("ip6 saddr ::1 return"))
     }
 
+    @Test mutating func `a host isn't attached to a subnet that contains a node`() throws {
+        topology.hosts["h2"] = Topology().host("h2", at: "10.0.1.7")
+        let leg = HostLeg(DevicePath(tenant: "t", name: "web"))
+        try connect(leg.boundInterface, ["bridge": "t/web", "owner": "attach"])
+        #expect(!plan.network.pairs.contains { $0.name == leg.interface })
+        #expect(plan.issues.contains { $0.isRefusal && $0.cause.hasSuffix("it overlaps the node at 10.0.1.7") })
+    }
+
+    @Test(arguments: ["169.254.169.254", "169.254.169.253", "168.63.129.16", "fd00:ec2::253"], [true, false])
+    mutating func `only pods on dedicated hosts reach a cloud's resolver, and only its DNS port`(
+        _ resolver: String, isDedicated: Bool
+    ) throws {
+        topology = try draw(
+            """
+            hosts: { h1: { address: 192.0.2.1 } }
+            tenants:
+              t:
+                kubernetes: { kubeconfig: /etc/kube.conf, serviceNetworks: [10.96.0.0/16], dedicatedHosts: \(isDedicated) }
+                bridges: { pods: { subnet: [10.0.1.0/24, "fd00:1::/64"] } }
+                routers: { gw: { links: [{ bridge: pods }], outside: hosts } }
+            """)
+        var environment = HostEnvironment(state)
+        environment.otherHosts = []
+        let policy = HostPlan(DesiredHostState(topology, host: "h1"), in: environment).policy
+        let (router, address) = (DevicePath(tenant: "t", name: "gw"), try #require(IPAddress(resolver)))
+        for ipProtocol in [IPProtocol.udp, IPProtocol.tcp] {
+            for port: UInt16 in [53, 80] {
+                let verdict = policy.verdict(from: router, to: address, ipProtocol: ipProtocol, port: port)
+                let isRefused = if case .refused = verdict { true } else { false }
+                #expect(isRefused == (port == 80 || !isDedicated))
+            }
+        }
+    }
+
     @Test mutating func `a way keeps the number of its interface`() {
         var bound = RouteNetlink.Link(
             index: 7, name: HostInterface.name(outsideOf: DevicePath(tenant: "t", name: "second")))
