@@ -107,11 +107,14 @@ package struct JoinAnswer: Codable, Sendable {
     /// Peer addresses of the other nodes by id.
     package var peers: [String: String]
     package var encryptedZones: EncryptedZones?
+    /// The MTU of the zone `default`. Nodes before 0.7 don't send it.
+    package var underlayMTU: Int?
 
     package init(
         cluster: String, certificate: String, authorities: String, role: String, peers: [String: String],
-        encryptedZones: EncryptedZones?
+        encryptedZones: EncryptedZones?, underlayMTU: Int?
     ) {
+        self.underlayMTU = underlayMTU
         self.encryptedZones = encryptedZones
         self.cluster = cluster
         self.certificate = certificate

@@ -64,7 +64,7 @@ package enum Founding {
     /// - Returns: the cluster's id.
     package static func found(
         _ node: Node, cluster name: String, in directory: NodeDirectory, lifetime: Int64 = certificateLifetime,
-        encrypts: Bool = false
+        encrypts: Bool = false, underlayMTU: Int? = nil
     ) throws -> String {
         guard !directory.isInUse else { throw inUse(directory) }
         try directory.create()
@@ -78,7 +78,7 @@ package enum Founding {
             NodeDirectory.Identity(
                 cluster: cluster, clusterName: name, node: identity.node.description, name: node.name,
                 peerAddress: node.peerAddress, apiAddress: node.apiAddress, tunnelAddress: node.tunnelAddress,
-                isFounder: true, peers: [:], encryptedZones: encrypts ? .fromFounding : nil))
+                isFounder: true, peers: [:], encryptedZones: encrypts ? .fromFounding : nil, underlayMTU: underlayMTU))
         return cluster
     }
 
@@ -181,11 +181,9 @@ package enum Founding {
     }
 
     /// Joins a cluster: requests a certificate from one of its nodes, and writes the files that a node needs to start.
-    ///
-    /// - Returns: the cluster's ID, and the node's role.
     package static func join(
         _ token: Token, _ node: Node, in directory: NodeDirectory
-    ) async throws -> (cluster: String, role: String) {
+    ) async throws -> JoinAnswer {
         guard !directory.isInUse else { throw inUse(directory) }
         try directory.create()
         var failures: [String] = []
@@ -234,7 +232,7 @@ package enum Founding {
 
     private static func join(
         _ token: Token, _ node: Node, _ directory: NodeDirectory, _ address: (host: String, port: Int)
-    ) async throws -> (cluster: String, role: String) {
+    ) async throws -> JoinAnswer {
         let authority = try await authority(pinnedBy: token.fingerprint, at: address)
         // Send the secret only to a node with a certificate of that authority. The token tells the time for
         // that check, because a new host's clock is often wrong.
@@ -262,7 +260,7 @@ package enum Founding {
                 peerAddress: node.peerAddress, apiAddress: node.apiAddress, tunnelAddress: node.tunnelAddress,
                 isFounder: false, peers: answer.peers, encryptedZones: answer.encryptedZones))
         try? FileManager.default.removeItem(atPath: directory.path + "/joining")
-        return (answer.cluster, answer.role)
+        return answer
     }
 
     /// The ID of a joining node: the first 64 bits of the SHA-256 of its public key in PEM form.

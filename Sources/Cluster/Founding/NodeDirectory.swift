@@ -42,6 +42,8 @@ package struct NodeDirectory: Sendable {
         /// The MACs of the host's NICs. A clone of the disk finds others.
         package var hardwareAddresses: [String]?
         package var encryptedZones: EncryptedZones?
+        /// The MTU with which a founder creates the zone `default`; `nil`: the usual one.
+        package var underlayMTU: Int?
 
         package var id: NodeID { NodeID(UInt64(node, radix: 16) ?? 0) }
         /// Identity as written in certificates.

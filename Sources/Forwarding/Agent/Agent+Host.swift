@@ -20,14 +20,15 @@ extension Agent {
             var damage = datapath.repair(linksChanged: linksChanged)
             let hasOtherVitals = (linksChanged || control.boundary.needsSurvey()) && surveyHost(&control)
             if let report = control.boundary.repair() { damage.reports.append(report) }
+            var changed = followPathMTUs(&control)
             guard linksChanged || hasOtherVitals || !damage.needsNoSetup else {
                 // Another process may have let go of a tunnel's UDP port.
                 if control.tunnelProblem != nil, reconcileTunnels(&control) {
-                    _ = publish(&control, changed: Set(control.topology.hosts.keys.map(Tag.host)))
+                    changed.formUnion(control.topology.hosts.keys.map(Tag.host))
                 }
+                if !changed.isEmpty { _ = publish(&control, changed: changed) }
                 return damage.reports
             }
-            var changed: Set<Tag> = []
             // Remove all lost ports before adding any, because port numbers may be reused.
             if release(&control, damage) { changed.formUnion(control.topology.hosts.keys.map(Tag.host)) }
             // A bound port whose interface was removed or renamed is among the lost ones.
@@ -47,19 +48,6 @@ extension Agent {
             if !changed.isEmpty || !damage.needsNoSetup { _ = publish(&control, changed: changed) }
             return damage.reports
         }
-    }
-
-    /// Returns the tags of the ports whose interface has another MTU now.
-    func readInterfaceMTUs(_ control: inout Control) -> Set<Tag> {
-        guard let links = DroppedErrors.attempt("oversized packets from outside are dropped", LinkCache.table) else {
-            return []
-        }
-        var mtus: [Tag: Int32] = [:]
-        for (path, interface) in control.interfaces where control.numbers[path] != nil {
-            mtus[.port(path)] = links[interface].map { Int32(clamping: $0.mtu) }
-        }
-        let old = exchange(&control.interfaceMTUs, with: mtus)
-        return Set(mtus.filter { old[$0.key] != $0.value }.keys)
     }
 
     /// Forgets lost meters, tunnels and collectors, so that they are made again. Returns whether a tunnel was lost.

@@ -112,9 +112,9 @@ extension Agent {
     /// - Returns: `nil` if the topology has no such port.
     @available(*, noasync)
     package func trace(_ frame: [UInt8], at path: PortPath) -> Verdict? {
-        let (fabric, scope, mtus) = control.withLock { ($0.fabric, $0.tracking.scope, $0.interfaceMTUs) }
+        let (fabric, scope, mtus) = control.withLock { ($0.fabric, $0.tracking.scope, $0.mtus.effective) }
         guard let port = fabric.port(path) else { return nil }
-        var simulator = Simulator(fabric: fabric, state: state, scope: scope, interfaceMTUs: mtus)
+        var simulator = Simulator(fabric: fabric, state: state, scope: scope, egressMTUs: mtus)
         frame.withUnsafeBytes { bytes in
             var layout = PacketLayout()
             let key = FlowKey(parsing: bytes.bytes, layout: &layout)

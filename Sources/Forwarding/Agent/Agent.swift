@@ -41,7 +41,9 @@ package final class Agent: Sendable {
         var threads: [PacketThread] = []
         var numbers: [PortPath: PortNumber] = [:]
         var interfaces: [PortPath: String] = [:]
-        var interfaceMTUs: [Tag: Int32] = [:]
+        var mtus = MTUTable()
+        /// Monotonic nanoseconds.
+        var nextRouteMTUCheck: UInt64 = 0
         var problems: [PortPath: String] = [:]
         /// Bound ports that carry nothing, because the node stops.
         var withdrawn: Set<PortPath> = []
@@ -82,6 +84,8 @@ package final class Agent: Sendable {
     let vital = Mutex(VitalInterfaces())
     /// Readable when ``followHost(linksChanged:)`` may have something to repair.
     package let repairTriggers: [Int32]
+    /// A copy of ``MTUTable/narrowRoutes``, for readers that can't wait for `control`.
+    package let narrowRoutes = Mutex<[NarrowRoute]>([])
     let routeWorker: SerialThread
     let prober: PathProber
     let collector: ConnectionCollector
@@ -448,7 +452,7 @@ package final class Agent: Sendable {
             avoided: prober.avoided, meters: control.meters.mapValues(\.number), queues: control.queues,
             collectors: control.collectors.mapValues(\.number),
             replication: control.replication, recorder: recorder, machines: machines, peers: control.peers,
-            tracking: control.tracking.scope, interfaceMTUs: control.interfaceMTUs, after: control.epoch)
+            tracking: control.tracking.scope, egressMTUs: control.mtus.effective, after: control.epoch)
         control.epoch = epoch
         // The old tables are freed outside the lock.
         _ = published.withLock { exchange(&$0, with: (control.topology, control.fabric, Set(control.problems.keys))) }

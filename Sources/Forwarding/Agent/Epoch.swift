@@ -30,8 +30,8 @@ package final class Epoch: Sendable {
 
     let fabric: Fabric
     let tracking: TrackingScope
-    /// By the tags of bound ports.
-    let interfaceMTUs: [Tag: Int32]
+    /// See ``MTUTable/effective``.
+    let egressMTUs: [Tag: EgressMTU]
     /// Meters of ports that are bound here, by direction.
     private let meters: [[PortIndex: MeterNumber]]
     /// Queues for traffic to other hosts, of ports here with a guaranteed rate.
@@ -65,9 +65,9 @@ package final class Epoch: Sendable {
         collectors: [Mirror.Target: PortNumber] = [:],
         replication: FlowReplication? = nil, recorder: FlowRecorder? = nil, machines: MachineNotes? = nil,
         peers peersByName: [String: PeerID] = [:], tracking: TrackingScope = TrackingScope(),
-        interfaceMTUs: [Tag: Int32] = [:], after previous: Epoch? = nil
+        egressMTUs: [Tag: EgressMTU] = [:], after previous: Epoch? = nil
     ) {
-        (self.tracking, self.interfaceMTUs) = (tracking, interfaceMTUs)
+        (self.tracking, self.egressMTUs) = (tracking, egressMTUs)
         self.fabric = fabric
         self.replication = replication
         self.recorder = recorder

@@ -2,6 +2,8 @@
 
 /// Bounds of the forwarding engine. Bounds for one port keep it from using up what all need. ``AgentCounters`` counts refusals.
 package enum AgentLimits {
+    /// Ports whose MTU a host reports to the others. They share a table with the results of health checks.
+    static let reportedMTUs = 256
     /// Flows of one packet thread. Beyond them, packets are still forwarded, one by one.
     package static let flowsPerThread = 200_000
     /// Flows of one port, while more than half of the table is in use.

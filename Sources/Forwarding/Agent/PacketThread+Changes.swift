@@ -115,7 +115,7 @@ extension PacketThread {
         flowShares.removeAll(keepingCapacity: true)
         counts.adopt(epoch.fabric, changed: changed)
         simulator = Simulator(
-            fabric: epoch.fabric, state: state, scope: epoch.tracking, interfaceMTUs: epoch.interfaceMTUs)
+            fabric: epoch.fabric, state: state, scope: epoch.tracking, egressMTUs: epoch.egressMTUs)
         noteAdvertisements()
         revalidate(changed, for: .topology, portsChanged: hasOtherPorts, thread)
         if installsStanding { installStanding(thread) }

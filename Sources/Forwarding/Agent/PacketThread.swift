@@ -185,7 +185,7 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
         self.captures = captures
         self.collector = collector
         simulator = Simulator(
-            fabric: epoch.fabric, state: state, scope: epoch.tracking, interfaceMTUs: epoch.interfaceMTUs)
+            fabric: epoch.fabric, state: state, scope: epoch.tracking, egressMTUs: epoch.egressMTUs)
     }
 
     /// Re-evaluates the flows with these tags on all packet threads of this host.

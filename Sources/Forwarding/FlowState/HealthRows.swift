@@ -17,6 +17,7 @@ struct HealthKey: LearnedKey {
     /// Flows of datagrams to a member depend on its health, as do flows through a service.
     var tag: Tag { .health(of: member, pool: pool) }
     func port(_ value: MemberHealth) -> Tag { pool }
+    var list: UInt64? { member == Tag.mtuMember ? member : nil }
     static func digest(_ value: MemberHealth) -> UInt64 {
         mix(
             value.since | 1 << 63,

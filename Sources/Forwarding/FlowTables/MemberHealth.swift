@@ -67,10 +67,14 @@ extension Tag {
         case service = 0x5e71_1ce0_0000_0001
         case yield = 0x5e71_1ce0_0000_0002
         case tracker = 0x5e71_1ce0_0000_0003
+        case mtu = 0x5e71_1ce0_0000_0004
     }
 
     /// Member that stands for the connection table of a host or port. It is down while the table takes no new entries.
     package static var trackerMember: UInt64 { ReservedMember.tracker.rawValue }
+
+    /// Member whose `detail` is the MTU of a port's interface. The port is the pool.
+    package static var mtuMember: UInt64 { ReservedMember.mtu.rawValue }
 
     /// Member that stands for the service behind a port, where the health of pool members is stored.
     package static var serviceMember: UInt64 { ReservedMember.service.rawValue }

@@ -16,7 +16,7 @@ extension Simulator {
         verdict.mask.include(.inPort)
         verdict.mask.include(.tunnelID)
         if let index = fabric.tables.portOfKey.first(UInt64(tunnelKey & ~TunnelKeys.sentOn)) {
-            arrive(at: index, key: tunnelKey)
+            arrive(packet, at: index, key: tunnelKey)
         } else if let port = fabric.port(ofTrackedKey: tunnelKey & ~TunnelKeys.sentOn) {
             arriveTracked(packet, at: port, key: tunnelKey)
         } else if let index = fabric.tables.bridgeOfKey.first(UInt64(tunnelKey)) {
@@ -27,7 +27,7 @@ extension Simulator {
         finish()
     }
 
-    mutating func arrive(at index: Int32, key tunnelKey: UInt32) {
+    mutating func arrive(_ packet: borrowing SimulatedPacket, at index: Int32, key tunnelKey: UInt32) {
         let wasSentOn = tunnelKey & TunnelKeys.sentOn != 0
         let port = portRecords[Int(index)]
         depend(on: port.tag)
@@ -43,6 +43,7 @@ extension Simulator {
         guard port.attachment == .local else { return drop(.notHere, at: index) }
         // A host without a tunnel to the active port sends here. Its frames would draw traffic to a port that accepts none.
         guard carries(index, port) else { return drop(.standby, at: index) }
+        guard fitsOnArrival(index, port, packet) else { return }
         if isTracing { note("out", Int(index), "delivered on this host") }
         emit(.local(PortIndex(index)))
     }

@@ -144,16 +144,7 @@ extension Simulator {
     mutating func leaveBehindServices(_ index: Int32, _ port: InPlace<PortRecord>, _ packet: borrowing SimulatedPacket)
     {
         // F. MTU
-        if case let limit = port.mtu > 0 ? port.mtu : interfaceMTU(of: port), limit > 0 {
-            let mtu = limit - tagLength
-            if length > Int(mtu) {
-                if !current.isFlooding, answersTooBig(packet) { return tooBig(mtu: Int(mtu), at: index, packet) }
-                guard mayFragment(packet) else { return drop(.tooBig, at: index) }
-                fragment(to: mtu, at: index)
-            } else if !current.isFlooding {
-                verdict.lengthLimit = verdict.lengthLimit == 0 ? mtu : min(verdict.lengthLimit, mtu)
-            }
-        }
+        guard fits(index, port, packet) else { return }
         // G. Hosts and other tenants
         if port.side != .machine, let reason = threatToHosts(at: port.side) { return drop(reason, at: index) }
         if port.isGuest, !sendsAsItself(index, port) { return drop(.foreignSource, at: index) }
@@ -166,22 +157,6 @@ extension Simulator {
             emit(.local(PortIndex(index)))
         case .remote: sendRemote(port.host, key: port.tunnelKey, from: index, packet)
         }
-    }
-
-    /// The MTU of a local workload's interface, for a packet that a router brings from outside; otherwise 0. Other workloads have
-    /// the overlay's MTU themselves.
-    @inline(__always)
-    private mutating func interfaceMTU(of port: InPlace<PortRecord>) -> Int32 {
-        guard current.senderSide == .outside, current.lastRouterPort >= 0, port.attachment == .local,
-            !current.isFlooding
-        else { return 0 }
-        return interfaceMTUs[port.tag] ?? 0
-    }
-
-    private mutating func fragment(to mtu: Int32, at port: Int32) {
-        verdict.fragmentSize = verdict.fragmentSize == 0 ? mtu : min(verdict.fragmentSize, mtu)
-        verdict.isCacheable = false
-        if isTracing { note("out", Int(port), "\(length) bytes exceed the MTU of \(mtu): sent in fragments") }
     }
 
     /// Whether an egress chain applies: the packet is IP, and neither a reply nor an error about a known connection.
@@ -223,8 +198,7 @@ extension Simulator {
         }
     }
 
-    /// Sends the packet through the tunnel to a host. A packet that is too big gets an ICMP error, or its router fragments it.
-    /// Without a router, the underlay fragments the tunnel packet.
+    /// Sends the packet through the tunnel to a host.
     mutating func sendRemote(
         _ host: Int32, key tunnelKey: UInt32, from port: Int32, _ packet: borrowing SimulatedPacket
     ) {
@@ -232,32 +206,12 @@ extension Simulator {
         let record = fabric.hosts[Int(host)]
         depend(on: record.tag)
         guard record.isReachable else { return drop(.noTunnel, at: port) }
-        let mtu = record.mtu - tagLength
-        if !current.isFlooding {
-            if length > Int(mtu), answersTooBig(packet) { return tooBig(mtu: Int(mtu), at: port, packet) }
-            verdict.lengthLimit = verdict.lengthLimit == 0 ? mtu : min(verdict.lengthLimit, mtu)
-        }
-        if length > Int(mtu), mayFragment(packet) {
-            fragment(to: mtu, at: port)
-        } else if length > Int(mtu) {
-            verdict.isCacheable = false
-            if isTracing { note("out", Int(port), "\(length) bytes exceed the MTU of \(mtu): fragmented in transit") }
-        }
+        guard fitsTunnel(to: record, from: port, packet) else { return }
         if isTracing {
             let silence = state.canReach(record.tag) ? "" : ", but the host is unreachable through its tunnel"
             let name = fabric.hostNames[Int(host)]
             note("out", Int(port), "on host \(name), via tunnel with key \(hexKey(tunnelKey))\(silence)")
         }
         emit(.remote(HostIndex(host), key: tunnelKey))
-    }
-
-    /// Bytes of the VLAN tags that the packet carries through the tunnel.
-    private var tagLength: Int32 {
-        mutating get {
-            verdict.mask.include(.hasVLAN)
-            if !key.hasVLAN { return 0 }
-            verdict.mask.include(.innerVLANTPID)
-            return key.innerVLANTPID == 0 ? 4 : 8
-        }
     }
 }

@@ -90,8 +90,8 @@ package struct Simulator: ~Copyable {
     let routerRecords: RecordTable<RouterRecord>
     let state: any FlowStateView
     let scope: TrackingScope
-    /// The MTUs of the interfaces that this host's ports are bound to.
-    let interfaceMTUs: [Tag: Int32]
+    /// The MTUs that the topology doesn't tell, by the tags of ports and of hosts.
+    let egressMTUs: [Tag: EgressMTU]
 
     // The current packet. `key` is its header with all changes so far.
     var original = FlowKey()
@@ -118,9 +118,9 @@ package struct Simulator: ~Copyable {
 
     package init(
         fabric: Fabric, state: any FlowStateView, scope: TrackingScope = TrackingScope(),
-        interfaceMTUs: [Tag: Int32] = [:]
+        egressMTUs: [Tag: EgressMTU] = [:]
     ) {
-        (self.scope, self.interfaceMTUs) = (scope, interfaceMTUs)
+        (self.scope, self.egressMTUs) = (scope, egressMTUs)
         self.fabric = fabric
         (portRecords, bridgeRecords, routerRecords) = (fabric.portRecords, fabric.bridgeRecords, fabric.routerRecords)
         self.state = state

@@ -66,9 +66,15 @@ extension ClusterCommand {
             if ifNeeded, let existing = try node.existingNode() { return try reportUnchanged(existing) }
             let new = try node.resolve()
             try node.checkAddresses(of: new, mayComeLater: true)
+            // A larger MTU must hold for all switches and later hosts too, so only an operator can choose it.
+            let nicMTU = new.nicMTU.flatMap { $0 < TunnelZone.defaultMTU ? $0 : nil }
+            let mtu = nicMTU.map { max($0, TunnelZone.validMTUs.lowerBound) }
             let id = try Founding.found(
                 new, cluster: cluster, in: NodeDirectory(node.data), lifetime: certificateSeconds,
-                encrypts: encrypt)
+                encrypts: encrypt, underlayMTU: mtu)
+            if let nicMTU, let mtu {
+                note("note: this host's NIC has an MTU of \(nicMTU), so the cluster's mtu setting is \(mtu)")
+            }
             if !encrypt, new.tunnelAddress?.contains(":") == true {
                 note(
                     """
@@ -223,7 +229,15 @@ extension ClusterCommand {
             }
             let new = try node.resolve(toward: parsed.addresses)
             if !isRouted { try node.checkAddresses(of: new, mayComeLater: false) }
-            let (cluster, role) = try await reachOthers { try await join(parsed, new, $0) }
+            let answer = try await reachOthers { try await join(parsed, new, $0) }
+            let (cluster, role) = (answer.cluster, answer.role)
+            if let needed = answer.underlayMTU, let own = new.nicMTU, own < needed {
+                note(
+                    """
+                    warning: this host's NIC has an MTU of \(own), but the cluster's tunnels are configured for \
+                    \(needed): raise the NIC's MTU, or apply a manifest with mtu: \(own)
+                    """)
+            }
             try output.show(SetupResult(cluster: cluster, node: node.name, role: role)) {
                 print(
                     lines: """
@@ -282,7 +296,7 @@ extension ClusterCommand {
 
         private func join(
             _ token: Founding.Token, _ new: Founding.Node, _ daemon: UnderlayDaemon?
-        ) async throws -> (cluster: String, role: String) {
+        ) async throws -> JoinAnswer {
             let deadline = ContinuousClock.now + (retry ?? (daemon == nil ? .zero : Self.patience))
             while true {
                 do {

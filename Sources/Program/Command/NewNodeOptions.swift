@@ -143,3 +143,13 @@ extension RouteNetlink {
         return ipv4.isEmpty ? candidates : ipv4
     }
 }
+
+extension Founding.Node {
+    /// The MTU of the NIC that the node's tunnels use; `nil` if that is unknown, or if they stay on this computer.
+    var nicMTU: Int? {
+        guard let text = tunnelAddress, !text.hasPrefix("127."), text != "::1", let address = IPAddress(text) else {
+            return nil
+        }
+        return try? RouteNetlink().nicMTU(of: address)
+    }
+}

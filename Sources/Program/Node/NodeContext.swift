@@ -153,6 +153,7 @@ final class NodeContext: Sendable {
     ) throws -> [Transaction.Operation] {
         var zone = TunnelZone(name: "default", encapsulation: .ofNewClusters)
         if identity.encryptedZones != nil { zone.encryptAtOnce() }
+        if let mtu = identity.underlayMTU { zone.underlayMTU = mtu }
         var operations: [Transaction.Operation] = [
             .setCluster(ClusterRecord(id: identity.cluster, name: identity.clusterName)),
             .put(TopologyObject(zone)),

@@ -102,6 +102,41 @@ extension RouteNetlink {
         return found
     }
 
+    /// The largest packet that the host sends to a destination unfragmented; `nil` if it has no route. That includes a path MTU
+    /// that the host has learned.
+    ///
+    /// - Parameter source: is ignored if the host doesn't have it, as behind NAT.
+    package func pathMTU(to destination: IPAddress, from source: IPAddress?, _ links: LinkTable) -> Int? {
+        let width = destination.family.width
+        var request = routeRequest(family: destination.family == .ipv4 ? AF_INET : AF_INET6, length: width)
+        request.attribute(1, bytes: destination.bytes)  // RTA_DST
+        if let source { request.attribute(2, bytes: source.bytes) }  // RTA_SRC
+        var limits: [UInt32] = []
+        try? socket.request(&request, "find the route to \(destination)") { reader in
+            reader.forEachAttribute(from: MemoryLayout<rtmsg>.size) { type, value in
+                if type == 4, let index = value.number(Int32.self), let link = links[index] {  // RTA_OIF
+                    limits.append(link.mtu)
+                }
+                guard type == 8 else { return }  // RTA_METRICS
+                NetlinkReader.forEachAttribute(value) { metric, value in
+                    if metric == 2, let mtu = value.number(UInt32.self), mtu > 0 { limits.append(mtu) }  // RTAX_MTU
+                }
+            }
+        }
+        return limits.min().map(Int.init) ?? source.flatMap { _ in pathMTU(to: destination, from: nil, links) }
+    }
+
+    /// The MTU of the NIC by which packets from one of the host's addresses leave. For an address on a loopback or dummy interface,
+    /// or that of a NAT, that is the NIC of the default route.
+    package func nicMTU(of address: IPAddress) throws -> Int? {
+        let all = try links()
+        let name = try addresses(of: all).first { $0.own == address }?.link
+        let nics = all.filter { $0.name != "lo" && $0.kind != "dummy" }
+        if let own = nics.first(where: { $0.name == name }) { return Int(own.mtu) }
+        let exits = try defaultRoutes().filter { $0.family == address.family }.flatMap(\.links)
+        return nics.first { exits.contains($0.index) }.map { Int($0.mtu) }
+    }
+
     private func routeRequest(family: Int32, length: Int = 0, flags: UInt32 = 0) -> NetlinkMessage {
         var message = NetlinkMessage(type: Self.getRoute)
         message.append(

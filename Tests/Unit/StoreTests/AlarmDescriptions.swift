@@ -308,10 +308,12 @@ extension Alarm.Kind {
         case .tunnels:
             """
             * **Cause:** A tunnel to another host has been down in either direction for 5 seconds, the remote node has \
-            been stopped for as long, or the tunnel has passed small probes but lost full-size probes for 6 seconds.
+            been stopped for as long, or the tunnel has passed small probes but lost full-size probes for 6 seconds. \
+            Or this host's route to another host has a smaller MTU than the tunnel zone.
             * **Impact:** Traffic to that host fails unless a tunnel over another NIC works. Load balancers use \
             backends on other hosts. If the remote host is up but its node is stopped, new connections to its \
-            workloads may fail. If only full-size probes are lost, the MTU is too low, and small packets still pass.
+            workloads may fail. If only full-size probes are lost, the MTU is too low, and small packets still pass. \
+            If a route's MTU is too small, large packets depend on path MTU discovery.
             * **Action:** Start the host and its node, or repair the [underlay](../how-to/underlay.md). If the message \
             says that the remote node responds, a firewall may be blocking the tunnel: open UDP port 4789 (VXLAN), IP \
             protocol 47 (GRE) or UDP port 7422 (encryption). If large packets are lost, raise the underlay MTU or \

@@ -58,7 +58,7 @@ extension Simulator {
         // A host that relays a request would be taken for its sender. So the new host delivers it only to an existing entry.
         let relayed = scope.hasRecords ? TunnelKeys.Tracked.reply.rawValue : 0
         arrive(
-            at: index.value, key: kind.isArbitrated ? tunnelKey ^ kind.rawValue | relayed : tunnelKey)
+            packet, at: index.value, key: kind.isArbitrated ? tunnelKey ^ kind.rawValue | relayed : tunnelKey)
 
         if kind == .reserved || kind == .request, key.ipFragment == FragmentKind.first, scope.hasRecords {
             return arriveFragmented(at: index, kind, from: host)

@@ -36,7 +36,9 @@ package struct TunnelZone: Sendable, Equatable {
     package var name: String
     package var encapsulation: Encapsulation
     /// MTU of the underlay, in bytes of layer 3.
-    package var underlayMTU = 1500
+    package var underlayMTU = TunnelZone.defaultMTU
+    package static let defaultMTU = 1500
+    package static let validMTUs = 1280...65_535
     /// The UDP port of VXLAN. All zones use that of the zone `default`.
     package var port = VXLAN.port
     /// The operator's wish, and how far the cluster has followed it.
@@ -85,8 +87,8 @@ extension TunnelZone: OperatorObject {
     package static let fields: [Field] = [
         Field("tunnel", \.encapsulation, .choice, "Tunnel protocol").always().usually(
             "unchanged; a new zone inherits from `default`"),
-        Field("mtu", \.underlayMTU, .number(1280...65_535), "MTU of the underlay network")
-            .written { $1 == .api || $0.name != "default" || $0.underlayMTU != 1500 },
+        Field("mtu", \.underlayMTU, .number(validMTUs), "MTU of the underlay network")
+            .written { $1 == .api || $0.name != "default" || $0.underlayMTU != defaultMTU },
         Field(
             "vxlanPort", \.port, .number(1024...65_535),
             "UDP port of all unencrypted VXLAN tunnels. A change interrupts them until all hosts have it"

@@ -95,14 +95,7 @@ extension NodeResponder: ClusterAdministration {
 
     func underlayMTU() async throws -> Int? {
         guard let own = identity.tunnelAddress.flatMap({ IPAddress($0) }) else { return nil }
-        return try await hostThread.run {
-            let routes = try RouteNetlink()
-            let name = try routes.addresses().first { $0.own == own }?.link
-            // An address on a loopback or dummy interface leaves by the default route.
-            let links = try routes.links().filter { $0.name != "lo" && $0.kind != "dummy" }
-            let exits = try routes.defaultRoutes().filter { $0.family == own.family }.flatMap(\.links)
-            return (links.first { $0.name == name } ?? links.first { exits.contains($0.index) }).map { Int($0.mtu) }
-        }
+        return try await hostThread.run { try RouteNetlink().nicMTU(of: own) }
     }
 
     func isAuthorityKept(without name: String) async -> Bool {

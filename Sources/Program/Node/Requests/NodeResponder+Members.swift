@@ -136,7 +136,7 @@ extension NodeResponder {
             cluster: identity.cluster, certificate: try certificate.pem(),
             authorities: state.authorities.values.map(\.certificate).joined(),
             role: (state.nodes[record.id] ?? record).role.word, peers: Dictionary(uniqueKeysWithValues: peers),
-            encryptedZones: state.topology.encryptedZones)
+            encryptedZones: state.topology.encryptedZones, underlayMTU: state.topology.zones["default"]?.underlayMTU)
     }
 
     /// Deletes the host of a removed node, if a new node has its address and no machine is left there.

@@ -3,6 +3,7 @@ import Agent
 import FlowState
 import Gossip
 import Store
+import Topology
 import Wire
 
 /// Decides the alarms about the ways to one other host: its tunnels, and the datagrams of its node.
@@ -41,6 +42,20 @@ package struct PathAlarms {
             "small tunnel packets from \(host) (\(narrow.remote)) arrive, "
                 + "but those of \(narrow.underlayMTU) bytes don't",
             remedy: "raise the MTU of the NICs and switches along the path, or lower the tunnel zone's mtu")
+    }
+
+    /// One alarm for all hosts, because the usual cause is this host's NIC.
+    package static func alarm(for routes: [NarrowRoute]) -> Alarm? {
+        guard let route = routes.min(by: { $0.underlayMTU < $1.underlayMTU }) else { return nil }
+        let others = Set(routes.map(\.host)).count - 1
+        let zone = route.zone.name == "default" ? "the manifest's mtu" : "the mtu of the tunnel zone \(route.zone.name)"
+        return Alarm(
+            .tunnels,
+            "the route to \(route.host) has an MTU of \(route.underlayMTU), "
+                + "but its tunnel is configured for \(route.zone.underlayMTU)"
+                + (others == 0 ? "" : ", and \(others) more \(others == 1 ? "host is" : "hosts are") affected")
+                + ", so large packets depend on path MTU discovery",
+            remedy: "raise the MTU of this host's NIC or route, or set \(zone) to \(route.underlayMTU)")
     }
 
     private func alarm(for tunnel: TunnelReport) -> Alarm {

@@ -7,6 +7,7 @@ import Founding
 import Gossip
 import Linux
 import Store
+import Synchronization
 import Topology
 import Wire
 
@@ -40,7 +41,7 @@ struct TunnelAlarmController: NodeService {
         let hasSecret = flowState.hasActiveSecret
         let callers =
             tunnels.values.joined().allSatisfy { $0.state == .up } ? [:] : try await replica.unreachableCallers()
-        var ofTunnels: [Alarm?] = []
+        var ofTunnels = [PathAlarms.alarm(for: agent.narrowRoutes.withLock { $0 })]
         var ofDatagrams: [Alarm?] = []
         for host in Set(tunnels.keys).union(nodes.keys).sorted() where host != agent.host {
             let node = nodes[host]

@@ -88,6 +88,13 @@ package struct GuestRelay: Sendable, Hashable {
     var alias: String { Self.aliasPrefix + String(guestIndex) }
 }
 
+extension LinkTable {
+    /// The guest's own interface, if `link` is the bound end of a relay.
+    package func guest(behind link: RouteNetlink.Link) -> RouteNetlink.Link? {
+        self[link.lower].flatMap(GuestRelay.init(peer:)).flatMap { self[$0.guestIndex] }
+    }
+}
+
 extension RouteNetlink.Link {
     var isHostBridge: Bool {
         kind == "bridge" && [HostBridgeSurvey.createdAlias, HostBridgeSurvey.existingAlias].contains(alias)
