@@ -187,7 +187,7 @@ struct ChangeEndpoints {
             }, manifest.topology, call, state)
         var wanted = manifest.topology
         wanted.leases = state.topology.leases
-        notes += wanted.warnings(of: tenants)
+        notes += wanted.warnings(of: tenants) + wanted.strandedWorkloads(of: tenants, since: state.topology)
         if manifest.lab != nil {
             notes.append(
                 """

@@ -108,6 +108,7 @@ extension ChangeEndpoints {
         let created = tenants.subtracting(before.tenants)
         var warnings = changes.contains(where: \.affectsPackets) ? after.warnings(of: tenants) : []
         if !warnings.isEmpty { warnings.removeAll(where: before.warnings(of: tenants).contains) }
+        if changes.contains(where: \.affectsPackets) { warnings += after.strandedWorkloads(of: tenants, since: before) }
         let notes =
             created.sorted().map { "tenant \($0) is new" } + editor.notes
             + tunnelNotes(changes, after, call, draft.state)

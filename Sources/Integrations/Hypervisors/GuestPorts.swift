@@ -70,7 +70,7 @@ package struct GuestPorts: Sendable {
             } else if port?.host != nil {
                 displacedSince[plugged.member] = displaced[plugged.member] ?? now
             }
-            if port.map({ updated($0, for: plugged, in: topology) != $0 }) ?? true {
+            if port.map({ isOutdated($0, for: plugged, in: topology) }) ?? true {
                 connections.append(.connect(plugged, bridge))
             }
         }
@@ -121,6 +121,12 @@ package struct GuestPorts: Sendable {
     }
 
     // MARK: - Running guests
+
+    private func isOutdated(_ port: Port, for plugged: PluggedNIC, in topology: Topology) -> Bool {
+        if updated(port, for: plugged, in: topology) != port { return true }
+        guard port.host == host, let bridge = topology.bridges[port.path.device] else { return false }
+        return !GuestAddresses(of: port, plugged.nic, on: bridge).areCurrent
+    }
 
     /// A port as it should be while its guest is plugged in here.
     private func updated(_ old: Port, for plugged: PluggedNIC, in topology: Topology) -> Port {
@@ -175,13 +181,11 @@ package struct GuestPorts: Sendable {
         var port = own ?? newPort(for: plugged, on: bridge, in: edit.topology)
         if port.host == nil, !bridge.networks.isEmpty {
             try takeFixedAddresses(for: plugged, to: &port, on: bridge, in: &edit)
-            let isNew =
-                own == nil || !port.addresses.contains { own in bridge.networks.contains { $0.contains(own.address) } }
-            if isNew {
-                let kept = port.addresses.filter { own in bridge.networks.contains { $0.contains(own.address) } }
-                port.addresses = try addresses(for: nic, at: port.path, kept: kept, on: bridge, in: &edit)
-                port.take(kept)
-            }
+        }
+        let current = GuestAddresses(of: port, nic, on: bridge)
+        if port.host ?? host == host, !current.areCurrent {
+            port.addresses = try addresses(at: port.path, kept: current.kept, on: bridge, in: &edit)
+            port.take(current.kept)
         }
         edit.put(updated(port, for: plugged, in: edit.topology))
     }
@@ -229,26 +233,14 @@ package struct GuestPorts: Sendable {
         return port
     }
 
-    private func addresses(
-        for nic: GuestNIC, at path: PortPath, kept: [InterfaceAddress], on bridge: Bridge, in edit: inout TopologyEdit
-    ) throws
-        -> [InterfaceAddress]
+    /// One address of each family of the bridge. If none is free, deleted guests give up theirs.
+    private func addresses(at path: PortPath, kept: [InterfaceAddress], on bridge: Bridge, in edit: inout TopologyEdit)
+        throws -> [InterfaceAddress]
     {
-        // Without stateful DHCPv6, a guest makes its address from its MAC.
-        var fixed: [InterfaceAddress] = []
-        if let mac = nic.mac, let prefix = bridge.advertised.map(\.prefix).first(where: { $0.length == 64 }),
-            !bridge.dhcp.contains(where: { $0.subnet.family == .ipv6 && !$0.isStateless })
-        {
-            fixed = [
-                InterfaceAddress(
-                    IPAddress(high: prefix.address.high, low: IPv6Address.linkLocal(for: mac).low, family: .ipv6),
-                    length: 64)
-            ]
-        }
         while true {
             do {
                 return try AddressPool(of: bridge, in: edit.topology, except: path).addresses(
-                    for: path.name, kept: kept + fixed)
+                    for: path.name, kept: kept)
             } catch {
                 let deleted = edit.topology.ports(of: bridge.path).compactMap { port in
                     port.guest?.deletedAt.map { ($0, port.key) }

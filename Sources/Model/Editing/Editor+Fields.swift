@@ -107,11 +107,15 @@ extension Editor {
     private mutating func renumberGateways(from old: Bridge, to new: Bridge) {
         for case let peer? in topology.ports.linked(of: new.path).map(\.peer)
         where peer.device.tenant == new.path.tenant {
-            guard var port = topology.ports[peer], port.kind == .router, port.addresses == old.gatewayAddresses else {
-                continue
+            guard var port = topology.ports[peer], port.kind == .router else { continue }
+            let before = port.addresses
+            if before == old.gatewayAddresses(keeping: []) {
+                port.addresses = new.gatewayAddresses(keeping: before)
+            } else {
+                // Another router may have the first address, so this one gets none in a new subnet.
+                port.addresses = before.map { old.subnets.contains($0.network) ? new.keptGateway($0) ?? $0 : $0 }
             }
-            port.addresses = new.gatewayAddresses
-            result.put(port)
+            if port.addresses != before { result.put(port) }
         }
     }
 
@@ -124,7 +128,9 @@ extension Editor {
     /// - Parameter merges: whether a link that exists gets the given keys. Otherwise it must have them already.
     mutating func addLinks(_ links: [Value], to device: ObjectKey, merges: Bool = false) throws {
         for link in links {
-            var ends = Link.read(link, of: device, in: topology, reading).compactMap { $0.as(Port.self) }
+            var ends = Link.read(link, of: device, in: topology, after: result.base, reading).compactMap {
+                $0.as(Port.self)
+            }
             guard ends.count == 2, ends.allSatisfy({ reading.name($0.path.name, link, "port") }) else { continue }
             if let taken = ends.first(where: { end in topology.ports[end.path].map { $0.peer != end.peer } ?? false }) {
                 throw MachineError(.conflict, taken.key, "exists already", "give the link another name")
@@ -136,7 +142,9 @@ extension Editor {
                         ListEditor.merging(
                             Link.spelling.expand(link), into: current, keys: Link.fields.map(\.key), scope(of: device))
                     }
-                    ends = Link.read(merged, of: device, in: topology, reading).compactMap { $0.as(Port.self) }
+                    ends = Link.read(merged, of: device, in: topology, after: result.base, reading).compactMap {
+                        $0.as(Port.self)
+                    }
                 }
                 if link.members.count <= 1
                     || ends.allSatisfy({ $0.value(.manifest) == topology.ports[$0.path]?.value(.manifest) })

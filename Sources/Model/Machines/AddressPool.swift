@@ -82,7 +82,7 @@ package struct AddressPool {
     package func freeAddress(for name: String, in networks: [Prefix]) throws -> InterfaceAddress {
         for network in networks {
             for range in ranges(in: network) where range.count > 0 {
-                let start = Int(stableHash(name) % UInt64(range.count))
+                let start = Self.start(for: name, in: range)
                 for step in 0..<range.count {
                     let address = range.first.advanced(by: (start + step) % range.count)
                     if !taken.contains(address), network.isHost(address),
@@ -105,6 +105,19 @@ package struct AddressPool {
             return assignable[start...].prefix { network.contains($0.range.first) }.sorted { $0.position < $1.position }
                 .map(\.range)
         }
+        return Self.defaultRanges(in: network)
+    }
+
+    /// Whether an address is the first that a name is offered in its network, if the bridge has no `assign`.
+    package static func isFirstChoice(_ own: InterfaceAddress, of name: String) -> Bool {
+        defaultRanges(in: own.network).contains { $0.first.advanced(by: start(for: name, in: $0)) == own.address }
+    }
+
+    private static func start(for name: String, in range: DHCPRange) -> Int {
+        Int(stableHash(name) % UInt64(range.count))
+    }
+
+    private static func defaultRanges(in network: Prefix) -> [DHCPRange] {
         // The first address is kept for a router.
         let size = 1 << min(network.family.width - network.length, 24)
         return size < 4 ? [] : [DHCPRange(network.address.advanced(by: 2), network.address.advanced(by: size - 1))]

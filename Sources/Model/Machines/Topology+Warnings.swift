@@ -50,7 +50,8 @@ extension Topology {
         let known = Set(networks)
         let lengths = Set(networks.map(\.length))
         let firsts = Dictionary(networks.map { ($0.family, $0) }) { first, _ in first }
-        return ports.ports(of: bridge.path).filter { $0.vlan == .access(0) }.flatMap { port in
+        // A change names containers and guests together, see ``strandedWorkloads(of:since:)``.
+        return ports.ports(of: bridge.path).filter { $0.vlan == .access(0) && $0.owner == nil }.flatMap { port in
             port.addresses.compactMap { own -> String? in
                 let isInside = lengths.contains {
                     $0 <= own.address.family.width && known.contains(Prefix(own.address, length: $0))

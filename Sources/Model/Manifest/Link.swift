@@ -54,16 +54,18 @@ package struct Link: Record {
     private var isOfRouter: Bool { near.kind == .router }
 
     /// Reads a link of a device, and returns its two ports; none after a mistake.
-    package static func read(_ value: Value, of device: ObjectKey, in topology: Topology, _ reading: Reading)
-        -> [TopologyObject]
-    {
+    ///
+    /// - Parameter previous: the topology before the change. A link that states no address keeps the one derived there.
+    package static func read(
+        _ value: Value, of device: ObjectKey, in topology: Topology, after previous: Topology, _ reading: Reading
+    ) -> [TopologyObject] {
         var link = Link()
         if device.kind == Bridge.kind { link.near.kind = .bridge }
         let scope = Scope(reading, "\(device.name) link", path: device.name)
         guard reading.resolvingNames(of: device.path.tenant, in: topology, { link.read(value, scope) }) else {
             return []
         }
-        do { return try link.ports(of: device.path, in: topology).map(TopologyObject.init) } catch {
+        do { return try link.ports(of: device.path, in: topology, after: previous).map(TopologyObject.init) } catch {
             scope.report(error, in: value)
             return []
         }
@@ -87,7 +89,7 @@ package struct Link: Record {
         } else {
             (link.router, link.peerAddresses) = (target, far.addresses)
         }
-        guard let made = try? link.ports(of: device, in: topology)[1], made.path == far.path,
+        guard let made = try? link.ports(of: device, in: topology, after: topology)[1], made.path == far.path,
             made.value(.manifest) == far.value(.manifest)
         else { return nil }
         return (link.value(.manifest), far.key)
@@ -99,7 +101,8 @@ package struct Link: Record {
     }
 
     /// The near and the far port.
-    private func ports(of device: DevicePath, in topology: Topology) throws(Mistake) -> [Port] {
+    private func ports(of device: DevicePath, in topology: Topology, after previous: Topology) throws(Mistake) -> [Port]
+    {
         guard let target = bridge ?? router else {
             throw Mistake("has no target", "write bridge: NAME" + (isOfRouter ? ", or router: NAME" : ""))
         }
@@ -130,20 +133,12 @@ package struct Link: Record {
         } else if let bridge = topology.bridges[other] {
             far.vlan = .access(vlan)
             if near.addresses.isEmpty {
-                near.addresses = bridge.gatewayAddresses
+                let old = previous.ports[near.path].flatMap { $0.peer == far.path ? $0.addresses : nil }
+                near.addresses = bridge.gatewayAddresses(keeping: old ?? [])
             }
         } else {
             far.addresses = peerAddresses
         }
         return [near, far]
-    }
-}
-
-extension Bridge {
-    /// The default addresses of a router's link: the first of each subnet.
-    package var gatewayAddresses: [InterfaceAddress] {
-        subnets.filter { $0.length < $0.family.width - 1 }.map {
-            InterfaceAddress($0.address.advanced(by: 1), length: $0.length)
-        }
     }
 }

@@ -13,6 +13,8 @@ package struct ManifestReader {
     private var surroundings = Surroundings(of: [], in: nil)
     /// The cluster's topology, if the manifest's tenants lose the objects that it doesn't have.
     private var endangered = Topology()
+    /// The cluster's topology, whose routers keep their derived addresses.
+    private var previous = Topology()
     /// Devices with their values. Their links are made when all devices are known.
     private var devices: [(key: ObjectKey, value: Value)] = []
 
@@ -33,6 +35,7 @@ package struct ManifestReader {
     ) throws(ManifestError) -> Manifest {
         let known = author.map(known.view) ?? known
         var reader = ManifestReader()
+        reader.previous = known
         if deletes { reader.endangered = known }
         for key in ObjectKind.sections(.plain).flatMap({ known.keys(of: $0) }) { reader.topology[key] = known[key] }
         let root = if let parsed { parsed } else { try YAMLReader.parse(text, file: file, isBounded: isBounded) }
@@ -223,7 +226,7 @@ package struct ManifestReader {
         for (device, value) in devices {
             for item in value["links"]?.items ?? [] {
                 surroundings.lend(endOf: item, to: &topology)
-                for end in Link.read(item, of: device, in: topology, yaml)
+                for end in Link.read(item, of: device, in: topology, after: previous, yaml)
                 where yaml.name(end.key.ownName, item, end.kind.words) { add(surroundings.completed(end), at: item) }
             }
         }

@@ -34,6 +34,16 @@ private struct HypervisorRack {
         topology = try ManifestReader.read(text, file: "").topology
     }
 
+    /// Gives the bridge other settings, and returns the first guest's addresses once its host has followed.
+    mutating func changeBridge(_ settings: String) throws -> [String] {
+        let text = "tenants: { t: { bridges: { lan: { \(settings), hostBridge: vmbr10 } } } }"
+        let path = DevicePath(tenant: "t", name: "lan")
+        topology.bridges[path] = try ManifestReader.read(text, file: "").topology.bridges[path]
+        try run(rounds: 3, every: 1)
+        try #require(try run(rounds: 3, every: 1) == 0)
+        return port(of: guests[0])?.addresses.map(\.description) ?? []
+    }
+
     func port(of guest: Guest) -> Port? { topology.ports.values.first { $0.guest?.id == "\(guest.id)" } }
 
     mutating func plug(_ guest: Int, on host: Int) {
@@ -87,6 +97,33 @@ private struct HypervisorRack {
 }
 
 @Suite struct GuestLifeTests {
+    @Test func `a running guest's automatic addresses follow the subnets of each family`() throws {
+        var rack = try HypervisorRack()
+        rack.guests = [.init(id: 0, name: "web", home: 0)]
+        rack.plug(0, on: 0)
+        let ipv4 = try rack.changeBridge("subnet: 10.0.0.0/28")
+        let both = "subnet: [10.0.0.0/28, 'fd00:1::/64']"
+        let generated = try rack.changeBridge(both)
+        #expect(generated.count == 2 && generated[0] == ipv4[0] && generated[1].hasPrefix("fd00:1::"))
+        #expect(try rack.changeBridge(both + ", ra: true") == ipv4 + ["fd00:1::200:ff:fe00:1/64"])
+        #expect(
+            try rack.changeBridge("subnet: [10.0.0.0/28, 'fd00:2::/64'], ra: true") == ipv4 + [
+                "fd00:2::200:ff:fe00:1/64"
+            ])
+        #expect(try rack.changeBridge("subnet: 10.0.0.0/24") == ipv4)
+        let moved = try rack.changeBridge("subnet: 10.0.9.0/24")
+        #expect(moved.count == 1 && moved[0].hasPrefix("10.0.9."))
+    }
+
+    @Test func `a running guest keeps a declared address whose subnet is gone`() throws {
+        var rack = try HypervisorRack()
+        rack.guests = [.init(id: 0, name: "web", home: 0)]
+        rack.plug(0, on: 0)
+        let declaration = "workloads: { web: { address: 10.0.0.9/28 } }"
+        #expect(try rack.changeBridge("subnet: 10.0.0.0/28, \(declaration)") == ["10.0.0.9/28"])
+        #expect(try rack.changeBridge("subnet: 10.0.9.0/24, \(declaration)") == ["10.0.0.9/28"])
+    }
+
     /// The rule: a guest keeps one port and address for life, a running one is bound where it runs, and nothing is left in the end.
     @Test(arguments: 0..<UInt64(scaled(20))) func `ports follow guests through any life cycle`(_ run: UInt64) throws {
         var (rack, random) = (try HypervisorRack(), SeededRandom(seed: SeededRandom.seed &+ run))
