@@ -136,10 +136,6 @@ package final class Agent: Sendable {
         self.announcer = announcer
         let signal = try CollectorSignal()
         collectorSignal = signal
-        // A datapath without a table gets no zones. Its host still answers the barriers of others, and takes over migrating ports.
-        collector = ConnectionCollector(datapath.tracker ?? UserspaceTracker(), state, wake: { signal.wake() }) {
-            if case .emit = $0 { announcer.tellFirst($0) } else { announcer.broadcast($0) }
-        }
         prober = PathProber(
             options: probing,
             wake: { datapath.wake() },
@@ -155,6 +151,11 @@ package final class Agent: Sendable {
                 }
                 if news.hasDetours || !news.changed.isEmpty { onReach() }
             })
+        // A datapath without a table gets no zones. Its host still answers the barriers of others, and takes over migrating ports.
+        collector = ConnectionCollector(
+            datapath.tracker ?? UserspaceTracker(), state, wake: { signal.wake() },
+            activity: { [prober] in datapath.activity.map { $0 &- prober.arrivals.load(ordering: .relaxed) } },
+            post: { if case .emit = $0 { announcer.tellFirst($0) } else { announcer.broadcast($0) } })
     }
 
     package func start() throws {

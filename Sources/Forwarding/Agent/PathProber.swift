@@ -23,6 +23,9 @@ struct BFDProbe: Sendable {
 ///
 /// The first packet thread keeps the time and sends. So a host whose forwarding is stuck falls silent.
 package final class PathProber: Sendable {
+    /// The packets that have come under the tunnel key of probes.
+    let arrivals = Atomic<UInt64>(0)
+
     private struct Target: Sendable {
         var host: String
         var port: PortNumber
@@ -159,6 +162,7 @@ package final class PathProber: Sendable {
 
     /// Takes a BFD packet that arrived through a tunnel. Called on packet threads.
     func receive(_ packet: borrowing UpcallPacket, by encapsulation: TunnelZone.Carrier) {
+        arrivals.add(1, ordering: .relaxed)
         let key = packet.key
         // A sender that is more than one hop away can't produce this TTL (RFC 5881 section 5).
         guard key.etherType == EtherType.ipv4, key.ipProtocol == IPProtocol.udp, key.ipTTL == 255,

@@ -70,6 +70,10 @@ public protocol Datapath: AnyObject, Sendable {
     /// Counters of the whole datapath.
     func statistics() throws -> DatapathStatistics
 
+    /// A number that grows by one with each packet that the datapath looks up, and with each entry that is added to ``tracker``.
+    /// `nil` if it is unknown, or if reading the table is cheap anyway.
+    var activity: UInt64? { get }
+
     /// Flows that an earlier run left in the datapath. Flows of this run may be among them; callers know those by their ids.
     func inheritedFlows() throws -> [InheritedFlow]
 
@@ -90,6 +94,8 @@ public protocol Datapath: AnyObject, Sendable {
 }
 
 extension Datapath {
+    public var activity: UInt64? { nil }
+
     /// Not needed where flows outlive the node.
     public func setPaused(_ isPaused: Bool) {}
 

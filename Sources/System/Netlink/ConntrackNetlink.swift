@@ -107,11 +107,11 @@ package struct ConntrackNetlink {
     }
 
     /// Visits the entries with a mark.
-    package func walk(mark: UInt32, mask: UInt32, _ body: (TrackedConnection) -> Void) throws {
+    package static func walk(mark: UInt32, mask: UInt32, _ body: (TrackedConnection) -> Void) throws {
         var request = Entry.message(Entry.get, family: 0)
         request.attribute(Entry.Attribute.mark.rawValue, mark.bigEndian)
         request.attribute(Entry.Attribute.markMask.rawValue, mask.bigEndian)
-        try socket.walk(request, "list tracked connections") { if let entry = Entry($0) { body(entry) } }
+        try Entry.dumpSocket().walk(request, "list tracked connections") { if let entry = Entry($0) { body(entry) } }
     }
 
     /// - Parameter seconds: in the order of the protocol's `CTA_TIMEOUT_*`.

@@ -15,10 +15,12 @@ package final class NetlinkSocket: @unchecked Sendable {  // one thread at a tim
     private var buffer: UnsafeMutableRawBufferPointer
 
     /// Size of the largest answer that is read at once, bytes. Lists arrive in pieces of at most 32 KiB.
-    private static let bufferSize = 128 << 10
+    package static let bufferSize = 128 << 10
 
     /// Opens a socket of a netlink protocol, `NETLINK_ROUTE` or `NETLINK_GENERIC`, in this thread's network namespace.
-    package init(protocol number: Int32) throws {
+    ///
+    /// - Parameter maxReplyBytes: the kernel also fits the pieces of a list to the longest read, but makes none below a page.
+    package init(protocol number: Int32, maxReplyBytes: Int = bufferSize) throws {
         guard let handle = nl_socket_alloc() else { throw SystemError(ENOMEM, "open a netlink socket") }
         let result = nl_connect(handle, number)
         if result < 0 {
@@ -28,7 +30,7 @@ package final class NetlinkSocket: @unchecked Sendable {  // one thread at a tim
         self.handle = handle
         descriptor = nl_socket_get_fd(handle)
         portID = nl_socket_get_local_port(handle)
-        buffer = .allocate(byteCount: NetlinkSocket.bufferSize, alignment: 16)
+        buffer = .allocate(byteCount: maxReplyBytes, alignment: 16)
         // Request the reason of a refusal in words (NETLINK_EXT_ACK), and no copy of the request in it (NETLINK_CAP_ACK).
         var one: Int32 = 1
         setsockopt(descriptor, LinuxConstant.netlinkLevel, LinuxConstant.netlinkExtAck, &one, 4)

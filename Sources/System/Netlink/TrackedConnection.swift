@@ -55,9 +55,15 @@ package struct TrackedConnection: Sendable {
 
     package init() {}
 
+    /// The kernel blocks a CPU's packets while it fills one piece of a dump, so this socket asks for the smallest pieces. Those
+    /// have a page, and at most 8 KiB.
+    static func dumpSocket() throws -> NetlinkSocket {
+        try NetlinkSocket(protocol: 12, maxReplyBytes: min(sysconf(Int32(_SC_PAGESIZE)), 8192))  // NETLINK_NETFILTER
+    }
+
     /// Deletes entries in this thread's network namespace. The next packet of each is translated anew.
     package static func forget(where isStale: (TrackedConnection) -> Bool) throws {
-        let socket = try NetlinkSocket(protocol: 12)  // NETLINK_NETFILTER
+        let socket = try dumpSocket()
         var deletions: [NetlinkMessage] = []
         try socket.walk(message(get, family: 0), "list tracked connections") { reader in
             guard let connection = TrackedConnection(reader), isStale(connection) else { return }
@@ -72,7 +78,7 @@ package struct TrackedConnection: Sendable {
 
     package static func countsByZone() throws -> [UInt16: Int] {
         var counts: [UInt16: Int] = [:]
-        try NetlinkSocket(protocol: 12).walk(message(get, family: 0), "list tracked connections") { reader in
+        try dumpSocket().walk(message(get, family: 0), "list tracked connections") { reader in
             if let connection = TrackedConnection(reader) { counts[connection.original.zone, default: 0] += 1 }
         }
         return counts

@@ -4,6 +4,7 @@ import Fabric
 import FlowState
 import FlowTables
 import Simulation
+import Synchronization
 import TestSupport
 import Testing
 import Topology
@@ -22,9 +23,13 @@ import Wire
         private(set) var scope = TrackingScope()
         private(set) var now: UInt64 = 10 * second
 
-        init(limit: Int? = nil, _ settings: String = "", hasRecords: Bool = true) throws {
+        init(
+            limit: Int? = nil, _ settings: String = "", hasRecords: Bool = true,
+            activity: @escaping @Sendable () -> UInt64? = { nil }
+        ) throws {
             tracker = UserspaceTracker(limit: limit)
-            collector = ConnectionCollector(tracker, state, omitting: .recordRequests) { _ in }
+            collector = ConnectionCollector(
+                tracker, state, omitting: .recordRequests, activity: activity, post: { _ in })
             fabric = try Self.fabric(settings)
             let lifetimes = fabric.topology.settings["t"].map { [Wire.Tag.tenant("t"): ConnectionLifetimes($0)] }
             state.set(connections: [:], translations: [:], lifetimes: lifetimes ?? [:])
@@ -127,6 +132,22 @@ import Wire
     }
 
     private static let second: UInt64 = 1_000_000_000
+
+    @Test func `an empty table is read again only after activity, and one with entries until they are gone`() throws {
+        let activity = Atomic<UInt64>(0)
+        let host = try Host(activity: { activity.load(ordering: .relaxed) })
+        host.wait(seconds: 2)
+        // A real datapath would count these packets. That no sweep finds them shows that none has run.
+        host.open([1])
+        host.wait(seconds: 60)
+        #expect(host.recorded.isEmpty)
+        activity.add(1, ordering: .relaxed)
+        host.wait(seconds: 31)
+        #expect(host.recorded == [1])
+        host.close([1])
+        host.wait(seconds: 31)
+        #expect(host.recorded.isEmpty)
+    }
 
     @Test func `only a connection that lasts gets a record, which ends with it`() throws {
         let host = try Host()

@@ -24,7 +24,10 @@ extension ConnectionCollector {
         let withQuotas = requested == .all ? near : near.union(progress.fullyRecorded)
         progress.fullyRecorded = withQuotas
         var (seen, count): (Set<Tag>, UInt64) = ([], 0)
+        let activity = activity()
         withBatch(now) { batch in
+            // Reading even an empty kernel table takes milliseconds.
+            if activity != nil, progress.emptyAt[scope] == activity { return }
             visit(scope, &batch) { entry, batch in
                 count += 1
                 guard batch.view.keys[entry.zone] != nil, let port = batch.view.port(entry.zone) else {
@@ -72,6 +75,7 @@ extension ConnectionCollector {
                     publish(entry, &batch)
                 }
             }
+            progress.emptyAt[scope] = batch.hasReadTable && count == 0 ? activity : nil
         }
         guard scope == .all else { return }
         progress.firstUse = progress.firstUse.filter { seen.contains($0.key) }

@@ -85,6 +85,8 @@ package final class ConnectionCollector: Sendable {
         /// The tenants whose single UDP exchanges got records in the last sweep.
         var fullyRecorded: Set<Tag> = []
         var barriers: [Barrier] = []
+        /// The activity before the last sweep of each scope, if that sweep found nothing.
+        var emptyAt: [TrackerSweep: UInt64] = [:]
     }
 
     /// One round of work under one view, with its effects.
@@ -100,6 +102,8 @@ package final class ConnectionCollector: Sendable {
         var urgent: [PeerID] = []
         var halfOpen = 0
         var claims = 0
+        /// Whether a visit has reached the end of the table.
+        var hasReadTable = false
         /// For ``publishClosed(sharedBy:_:)``.
         var closedEntries: [DatapathConnection] = []
         var hasFailoverPeers: [PortIndex: Bool] = [:]
@@ -113,15 +117,19 @@ package final class ConnectionCollector: Sendable {
     let post: @Sendable (PacketThread.Message) -> Void
     let counted = Mutex(BarrierCounters())
     let wake: @Sendable () -> Void
+    let activity: @Sendable () -> UInt64?
 
     /// - Parameters:
     ///   - wake: called when ``step(now:)`` is due at once.
+    ///   - activity: a number that changes whenever the table may have got or used an entry; `nil` if that is unknown.
     ///   - post: gets the tags of changed state, and frames to send.
     package init(
         _ tracker: any ConnectionTracker, _ state: StateTable, omitting omissions: Omissions = [],
-        wake: @escaping @Sendable () -> Void = {}, post: @escaping @Sendable (PacketThread.Message) -> Void
+        wake: @escaping @Sendable () -> Void = {}, activity: @escaping @Sendable () -> UInt64? = { nil },
+        post: @escaping @Sendable (PacketThread.Message) -> Void
     ) {
         (self.tracker, self.state, self.omissions, self.wake, self.post) = (tracker, state, omissions, wake, post)
+        self.activity = activity
     }
 
     var isIdle: Bool { view.withLock { $0.isIdle } }
@@ -279,6 +287,7 @@ package final class ConnectionCollector: Sendable {
         if batch.view.isIdle { return }
         DroppedErrors.attempt("new connections aren't replicated to other hosts") {
             try tracker.sweep(scope, now: batch.now) { if !Sentinel.matches($0) { body($0, &batch) } }
+            batch.hasReadTable = true
         }
     }
 

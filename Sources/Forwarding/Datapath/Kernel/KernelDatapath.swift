@@ -317,6 +317,13 @@ package final class KernelDatapath: Datapath, @unchecked Sendable {  // `control
         return statistics
     }
 
+    package var activity: UInt64? {
+        guard let additions = (tracker as? KernelTracker)?.additions,
+            let statistics = state.withLock({ _ in try? control.statistics() })
+        else { return nil }
+        return statistics.hits &+ statistics.misses &+ additions
+    }
+
     /// Makes queues on the interfaces that tunnels send through.
     package func setQueues(_ queues: UnderlayQueues?) throws { try shaper.set(queues) }
 

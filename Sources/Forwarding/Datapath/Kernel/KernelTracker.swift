@@ -14,6 +14,8 @@ final class KernelTracker: ConnectionTracker {
     private let table: Mutex<ConntrackNetlink>
     private let hostTimeouts = Mutex(ConntrackTimeouts.ofHost())
     private let areTimeoutsShortened = Atomic(false)
+    private let pacers = Mutex(DumpPacers())
+    private let additionCount = Atomic<UInt64>(0)
 
     private typealias Encoding = ConntrackEncoding
     /// The timeout of a parked entry, counted from its last packet. Linux's limit is 24 days, and no ordinary timeout comes
@@ -57,12 +59,14 @@ final class KernelTracker: ConnectionTracker {
 
     /// A connection between two local ports takes two entries, so Linux's default would hold fewer connections than on a plain
     /// router. A size that somebody has set stays. Only the host's own network namespace can change it.
+    ///
+    /// The number of buckets stays too, because every sweep has to walk them all.
     private static func enlargeDefaultTable() {
         // A full table then takes about a twentieth of the memory.
         let wanted = min(1 << 20, sysconf(Int32(_SC_PHYS_PAGES)) * sysconf(Int32(_SC_PAGESIZE)) / 8192)
         guard case let limit = number("max"), limit == number("buckets"), limit > 0, limit <= 1 << 18, limit < wanted
         else { return }
-        for name in ["max", "buckets"] { setSysctl("net/netfilter/nf_conntrack_\(name)", String(wanted)) }
+        setSysctl("net/netfilter/nf_conntrack_max", String(wanted))
     }
 
     private static func number(_ name: String) -> Int {
@@ -96,8 +100,18 @@ final class KernelTracker: ConnectionTracker {
         hostTimeouts.withLock { $0 = ConntrackTimeouts.ofHost() }
         adaptTimeouts()
         let flags = scope == .active ? Encoding.client | Encoding.dns | Encoding.idle : 0
-        try ConntrackNetlink().walk(mark: Encoding.ownMark | flags & Encoding.client, mask: Encoding.ownMask | flags) {
+        DroppedErrors.attempt("reading conntrack may delay packets") {
+            let (entries, limit) = occupancy
+            try pacers.withLock {
+                try $0.complete(
+                    buckets: Self.number("buckets"), entries: entries, limit: limit, seconds: Self.parkedSeconds)
+            }
+        }
+        var pacerCount = 0
+        defer { pacers.withLock { [pacerCount] in $0.present = pacerCount } }
+        try ConntrackNetlink.walk(mark: Encoding.ownMark | flags & Encoding.client, mask: Encoding.ownMask | flags) {
             entry in
+            if DumpPacers.isPacer(entry) { return pacerCount += 1 }
             guard let connection = connection(entry, now) else { return }
             if connection.label.isClient, !connection.label.isDNS, entry.mark & Encoding.idle == 0,
                 connection.isIdle(now: now)
@@ -108,7 +122,10 @@ final class KernelTracker: ConnectionTracker {
         }
     }
 
+    var additions: UInt64 { additionCount.load(ordering: .acquiring) }
+
     func add(_ connection: DatapathConnection, now: UInt64) -> Bool {
+        defer { additionCount.add(1, ordering: .releasing) }
         var entry = TrackedConnection()
         (entry.zone, entry.labels) = (connection.zone, Encoding.labels(connection.label))
         entry.mark = Encoding.mark(connection.label) | Encoding.loaded
