@@ -38,6 +38,7 @@ TOOLS = {"Bench": "*.py", "Compatibility/Fixtures": "write.py", "System/Console"
 WITHOUT_CASE_IN_CI = {
     "Fuzz/test_fuzz.py": "needs a second build",
     "System/Connections/test_upcall_backlog.py": "needs the kernel datapath, so Kernel/test_kernel.py runs it in a guest",
+    "System/Connections/test_conntrack_dumps.py": "needs the complete kernel, which takes too long to build in CI",
     "System/Floors/test_growth.py": "is one long search",
     "System/Guests/test_qemu_hosts.py": "boots Debian under emulation",
     "System/Upgrades/test_upgrade.py": "builds released versions",

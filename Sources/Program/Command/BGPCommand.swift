@@ -45,6 +45,7 @@ struct BGPCommand: AsyncParsableCommand {
                             + (uplink.announced.isEmpty ? "nothing" : uplink.announced.joined(separator: ", ")))
                 }
                 if let withheld = uplink.withheld { print("  why: \(withheld)") }
+                if let reason = missingFamily(uplink) { print("  why: \(reason)") }
                 if let problem = uplink.problem { print("  problem: \(problem)") }
                 if uplink.peers.isEmpty { continue }
                 output.table(
@@ -56,6 +57,16 @@ struct BGPCommand: AsyncParsableCommand {
                         ]
                     })
             }
+        }
+
+        /// A session carries only the address family of its peer's address.
+        private func missingFamily(_ uplink: UplinkAnswer) -> String? {
+            let carried = Set(uplink.peers.map { $0.address.contains(":") })
+            guard !carried.isEmpty,
+                let stranded = uplink.announced.first(where: { !carried.contains($0.contains(":")) })
+            else { return nil }
+            let family = stranded.contains(":") ? "IPv6" : "IPv4"
+            return "no peer gets the \(family) prefixes, because each session carries one family: add an \(family) peer"
         }
 
         private func age(_ since: UInt64?) -> String {

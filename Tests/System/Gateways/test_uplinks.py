@@ -140,3 +140,21 @@ def test_outbound_connections_need_no_upcalls_and_use_all_routes(lan):
     assert site.is_fast(lambda: site.connect_out(4, TCP))
     assert site.is_fast(lambda: site.connect_out(6, UDP))
     assert all(site.received()[uplink] > before[uplink] + 100 for uplink in (1, 3))
+
+
+@mark.needs("bird")
+def test_bgp_status_names_a_family_without_a_peer(lan):
+    lan.build(1)
+    lan.places["n1"].cable("eth1", lan.router, "up1")
+    lan.router.run("ip", "link", "set", "up1", "up")
+    networks = ["172.20.0.0/24", "fd00:20::/64"]
+
+    def status_with(*peers):
+        uplink = {"host": "n1", "interface": "eth1", "address": ["100.64.1.2/30", "2001:db8:64::2/64"],
+                  "peers": [{"address": address, "as": 65100} for address in peers]}
+        router = {"links": ["lan"], "ports": {"up": uplink}, "bgp": {"as": 65001, "announce": networks}}
+        lan.apply({"tenants": {"shop": {"bridges": {"lan": {"subnet": networks}}, "routers": {"gw": router}}}})
+        return wait_until(lambda: all(word in (text := lan.ask("n1", "bgp", "status")) for word in (*peers, *networks)) and text, "the peers")
+
+    assert "add an IPv4 peer" in status_with("2001:db8:64::1")
+    assert "why:" not in status_with("2001:db8:64::1", "100.64.1.1")
