@@ -40,7 +40,7 @@ extension Agent {
             control.nextRouteMTUCheck = now + Self.routeCheckNanoseconds
             control.mtus.narrowRoutes = findNarrowRoutes(to: peers.sorted(), control.topology)
             narrowRoutes.withLock { [routes = control.mtus.narrowRoutes] in $0 = routes }
-            sendMTUReport(&control, now: now)
+            sendMTUReport(control, to: peers.map(Tag.host), now: now)
         }
         control.mtus.received = MTUTable.Report(ports: state.reportedPortMTUs())
         for peer in peers.map(Tag.host) {
@@ -63,19 +63,21 @@ extension Agent {
         }
     }
 
-    private func sendMTUReport(_ control: inout Control, now: UInt64) {
+    /// Also withdraws what no longer holds, even if an earlier run or a port's last host has reported it.
+    private func sendMTUReport(_ control: Control, to peers: [Tag], now: UInt64) {
         let zones = control.topology.hosts[host]?.tunnelAddresses.compactMap { name, address in
             control.topology.zones[name]?.overlayMTU(underlay: address.family)
         }
         let report = control.mtus.report(overlayMTU: zones?.max() ?? 0)
-        let old = exchange(&control.mtus.sent, with: report)
         var entries = NewLogEntries()
-        for port in Set(report.ports.keys).union(old.ports.keys) {
-            state.report(report.ports[port], of: .port(port), now: now, newEntries: &entries)
+        func send(_ mtu: Int32?, of subject: MTUSubject) {
+            if mtu ?? state.reportedMTU(subject) != nil {
+                state.report(mtu, of: subject, now: now, newEntries: &entries)
+            }
         }
-        for peer in Set(report.tunnels.keys).union(old.tunnels.keys) {
-            state.report(report.tunnels[peer], of: .tunnel(from: peer, to: .host(host)), now: now, newEntries: &entries)
-        }
+        let known = control.mtus.received.ports.keys.filter { control.mtus.interfaces[$0] != nil }
+        for port in Set(report.ports.keys).union(known) { send(report.ports[port], of: .port(port)) }
+        for peer in peers { send(report.tunnels[peer], of: .tunnel(from: peer, to: .host(host))) }
         if !entries.isEmpty { control.replication?.replicate(entries, first: [], now: now) }
     }
 }

@@ -67,7 +67,9 @@ package struct DuplicateAddresses: Sendable {
 
 extension StateTable {
     package func leaseDirectory(_ fabric: @escaping @Sendable () -> Fabric) -> LeaseDirectory {
-        LeaseDirectory { [self] address, path in
+        LeaseDirectory { [self] port in
+            [AddressFamily.ipv4, .ipv6].compactMap { leasedAddress(at: .port(port), family: $0) }
+        } holder: { [self] address, path in
             let bridge = Tag.bridge(path)
             guard let lease = lease(of: address, bridge: bridge), lease.client != 0 || lease.seconds > 1 else {
                 return nil

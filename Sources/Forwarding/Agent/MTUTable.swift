@@ -49,8 +49,6 @@ struct MTUTable {
     var narrowRoutes: [NarrowRoute] = []
     /// What the other hosts have reported. Its tunnels are those to the reporting hosts.
     var received = Report()
-    /// What this host has reported last.
-    var sent = Report()
     /// What the simulation gets, by the tags of ports and of hosts.
     private(set) var effective: [Tag: EgressMTU] = [:]
 

@@ -25,6 +25,9 @@ package struct GuestPorts: Sendable {
     private let host: String
     /// The interfaces that have had their port. After a migration the old one lingers, and must not take the port back.
     private var connected: Set<GuestRelay> = []
+    /// The addresses that running guests had before their subnets changed, newest first. An undo of the change brings them back.
+    private var formerAddresses: [PortPath: [InterfaceAddress]] = [:]
+    private static let mostFormerAddresses = 8
     private var unpluggedSince: [PortPath: Double] = [:]
     private var displacedSince: [BridgeMember: Double] = [:]
     private var lastPlanned = 0.0
@@ -72,8 +75,10 @@ package struct GuestPorts: Sendable {
             }
             if port.map({ isOutdated($0, for: plugged, in: topology) }) ?? true {
                 connections.append(.connect(plugged, bridge))
+                if let port, port.host == host { remember(port) }
             }
         }
+        formerAddresses = formerAddresses.filter { present.contains($0.key) }
         let since = exchange(&unpluggedSince, with: [:])
         var steps: [Step] = []
         for port in ports where !present.contains(port.path) {
@@ -121,6 +126,11 @@ package struct GuestPorts: Sendable {
     }
 
     // MARK: - Running guests
+
+    private mutating func remember(_ port: Port) {
+        let older = formerAddresses[port.path, default: []].filter { !port.addresses.contains($0) }
+        formerAddresses[port.path] = Array((port.addresses + older).prefix(Self.mostFormerAddresses))
+    }
 
     private func isOutdated(_ port: Port, for plugged: PluggedNIC, in topology: Topology) -> Bool {
         if updated(port, for: plugged, in: topology) != port { return true }
@@ -184,7 +194,13 @@ package struct GuestPorts: Sendable {
         }
         let current = GuestAddresses(of: port, nic, on: bridge)
         if port.host ?? host == host, !current.areCurrent {
-            port.addresses = try addresses(at: port.path, kept: current.kept, on: bridge, in: &edit)
+            let pool = AddressPool(of: bridge, in: edit.topology, except: port.path)
+            let former = formerAddresses[port.path, default: []].filter { own in
+                pool.isFree(own.address)
+                    && edit.topology.leases.holder(own.address, bridge.path)?.port ?? port.path == port.path
+                    && bridge.networks.contains { $0.isHost(own.address) }
+            }
+            port.addresses = try addresses(at: port.path, kept: current.kept + former, on: bridge, in: &edit)
             port.take(current.kept)
         }
         edit.put(updated(port, for: plugged, in: edit.topology))

@@ -105,17 +105,14 @@ extension Editor {
     }
 
     private mutating func renumberGateways(from old: Bridge, to new: Bridge) {
-        for case let peer? in topology.ports.linked(of: new.path).map(\.peer)
-        where peer.device.tenant == new.path.tenant {
-            guard var port = topology.ports[peer], port.kind == .router else { continue }
-            let before = port.addresses
-            if before == old.gatewayAddresses(keeping: []) {
-                port.addresses = new.gatewayAddresses(keeping: before)
-            } else {
-                // Another router may have the first address, so this one gets none in a new subnet.
-                port.addresses = before.map { old.subnets.contains($0.network) ? new.keptGateway($0) ?? $0 : $0 }
-            }
-            if port.addresses != before { result.put(port) }
+        let routerPorts = topology.ports.linked(of: new.path).compactMap { $0.peer.flatMap { topology.ports[$0] } }
+            .filter { $0.kind == .router }
+        for var port in routerPorts where port.path.device.tenant == new.path.tenant {
+            // Of several routers, only one can have the default addresses.
+            let derived = old.gatewayAddresses(keeping: routerPorts.count == 1 ? port.addresses : [])
+            guard port.addresses == derived else { continue }
+            port.addresses = new.gatewayAddresses(keeping: derived)
+            result.put(port)
         }
     }
 

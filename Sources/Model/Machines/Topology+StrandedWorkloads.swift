@@ -20,10 +20,10 @@ extension Topology {
     private func lostSubnets(from old: Bridge, to bridge: Bridge, _ before: Topology) -> [String] {
         guard old.networks != bridge.networks else { return [] }
         func isLost(_ address: IPAddress) -> Bool {
-            old.networks.contains { $0.contains(address) } && !bridge.networks.contains { $0.contains(address) }
+            old.networks.contains { $0.contains(address) } && !bridge.networks.contains { $0.isHost(address) }
         }
         let declared = bridge.workloads.filter { $0.addresses?.map(\.address).contains(where: isLost) == true }
-        let running = before.workloads(on: bridge.path, with: isLost).filter { $0.owner != nil }
+        let running = before.workloads(on: bridge.path, with: isLost).filter { $0.owner != nil || $0.addresses.isEmpty }
         var warnings: [String] = []
         if !running.isEmpty {
             warnings.append(
@@ -57,7 +57,8 @@ extension Topology {
 
     private func workloads(on bridge: DevicePath, with isAffected: (IPAddress) -> Bool) -> [Port] {
         ports.ports(of: bridge).filter {
-            $0.isOfWorkload && $0.host != nil && $0.addresses.map(\.address).contains(where: isAffected)
+            $0.isOfWorkload && $0.host != nil
+                && ($0.addresses.map(\.address) + leases.addresses($0.path)).contains(where: isAffected)
         }
     }
 

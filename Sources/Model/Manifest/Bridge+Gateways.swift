@@ -16,11 +16,12 @@ extension Bridge {
 
     /// A derived address with the prefix length of the subnet that it lies in now; `nil` if it is neither.
     ///
-    /// Ports don't record where their addresses came from. So an address counts as derived if it is the first of a subnet of
-    /// any size.
-    package func keptGateway(_ old: InterfaceAddress) -> InterfaceAddress? {
+    /// Ports don't record where their addresses came from. So an address counts as derived if it is the first of its own subnet,
+    /// or of one with 16 or more addresses that the bridge may have had before.
+    private func keptGateway(_ old: InterfaceAddress) -> InterfaceAddress? {
         let address = old.address
-        guard address == Prefix(address, length: address.family.width - 2).address.advanced(by: 1) else { return nil }
+        let formerSubnet = Prefix(address, length: max(old.length, address.family.width - 4))
+        guard address == formerSubnet.address.advanced(by: 1) else { return nil }
         let subnet = subnets.first { $0.contains(address) && $0.length < $0.family.width - 1 }
         return subnet.map { InterfaceAddress(address, length: $0.length) }
     }

@@ -10,8 +10,8 @@ from itertools import product
 import hosts
 import pytest
 from cluster import SLOWNESS
-from harness.lan import connect, host_address, sh, socket_at
-from harness.shop import VM, address, subnets
+from harness.lan import answers, connect, host_address, sh, socket_at
+from harness.shop import UDP, VM, address, subnets
 from harness.waiting import wait_until
 from pytest import mark, param
 
@@ -197,3 +197,26 @@ def test_a_bridge_reports_or_counts_what_it_cannot_deliver(lan, bridged_device):
         wait_until(lambda vm=vm, before=before: drops(lan, vm.host) > before, f"a counted drop on {vm.host}")
         assert ping(device, vm.addresses[4], 1450) == "reply"
     assert TOO_BIG in json.dumps(json.loads(lan.ask("n1", "observe", "--dropped", "--json")))
+
+
+def test_a_sender_with_a_security_group_learns_that_its_fragments_are_too_large(lan):
+    lan.build(2)
+    client, server = VM(lan, "client", "n1", 1, 11, security="closed"), VM(lan, "server", "n2", 2, 11)
+    set_mtu(lan, client, 1500)
+    bridges = {"b1": bridge(client), "b2": bridge(server, subnet=subnets(2))}
+    lan.apply({"tenants": {"shop": {"securityGroups": {"closed": {}}, "bridges": bridges, "routers": {"gw": {"links": list(bridges)}}}}})
+    for family in FAMILIES:
+        answers("server", client.place, server.addresses[family], 8080, UDP, size=4000)
+
+
+@mark.long
+def test_a_restarted_node_withdraws_an_mtu_that_no_longer_holds(lan):
+    lan.build(2)
+    client, server = VM(lan, "client", "n1", 1, 11), VM(lan, "server", "n2", 1, 12)
+    set_mtu(lan, server, 1300)
+    lan.apply({"tenants": {"shop": {"bridges": {"b1": bridge(client, server)}}}})
+    wait_until(lambda: ping(client.place, server.addresses[4], 1450) == 1300, "an error with the MTU")
+    lan.kill("n2")
+    set_mtu(lan, server, 1450)
+    lan.start("n2")
+    wait_until(lambda: ping(client.place, server.addresses[4], 1450) == "reply", "a full-size reply", 15 * SLOWNESS)

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 from harness.lan import FAR, answers, sh
+from harness.shop import VM
 from pytest import mark
 
 pytestmark = [mark.cluster, mark.needs("nft")]
@@ -57,15 +58,27 @@ def test_a_wider_subnet_keeps_its_gateway(lan, web, resize):
     newcomer = lan.container("n1", "newcomer", "shop/lan")
     assert "via 10.0.1.1" in sh(newcomer, "ip route show default")
     answers("far", newcomer, FAR[4], 80)
+    resize(lan, "10.0.8.0/24")
+    assert gateway(lan) == ["10.0.8.1/24"]
 
 
 @mark.usefixtures("web")
 def test_a_change_names_the_workloads_that_it_strands(lan):
-    output = apply(lan, "10.0.1.0/24", link={"bridge": "lan", "address": "10.0.1.254/24"})
+    output = apply(lan, "10.0.1.0/24", link={"bridge": "lan", "address": "10.0.1.253/24"})
     assert "the gateway 10.0.1.1 goes away, but web may use it" in output
     # A stated address isn't kept once it is left out.
-    assert "the gateway 10.0.1.254 goes away" in apply(lan, "10.0.1.0/24", workloads={"db": {"address": "10.0.1.20"}})
+    assert "the gateway 10.0.1.253 goes away" in apply(lan, "10.0.1.0/24", workloads={"db": {"address": "10.0.1.20"}})
     output = set_subnet(lan, "10.0.2.0/24")
     assert gateway(lan) == ["10.0.2.1/24"]
     assert "the addresses of web are outside the new subnets" in output
     assert "the declared addresses of db are outside the new subnets" in output
+    lan.container("n1", "newcomer", "shop/lan")
+    assert "the addresses of newcomer are outside the new subnets" in change(lan, "undo")
+
+
+def test_a_change_names_a_vm_with_a_lease(lan):
+    lan.build(1)
+    vm = VM(lan, "vm", "n1", 1, 11, leased=True)
+    lan.apply(manifest("10.0.1.0/24", ports={"vm": vm.port}))
+    vm.lease()
+    assert "the addresses of vm are outside the new subnets" in set_subnet(lan, "10.0.2.0/24")

@@ -113,6 +113,7 @@ private struct HypervisorRack {
         #expect(try rack.changeBridge("subnet: 10.0.0.0/24") == ipv4)
         let moved = try rack.changeBridge("subnet: 10.0.9.0/24")
         #expect(moved.count == 1 && moved[0].hasPrefix("10.0.9."))
+        #expect(try rack.changeBridge("subnet: 10.0.0.0/24") == ipv4)
     }
 
     @Test func `a running guest keeps a declared address whose subnet is gone`() throws {

@@ -3,6 +3,7 @@ import Answers
 import Endpoints
 import Fields
 import HTTP
+import Machines
 import Store
 import Topology
 
@@ -105,8 +106,14 @@ struct HistoryEndpoints {
         ) { [node] call in
             let revision = try Self.revision(in: call)
             return try .json(
-                try await PlanAnswer(for: call, on: node) {
-                    (try $0.undo(revision, for: call).filter(\.isVisible).map(PlanAnswer.Item.init), nil)
+                try await PlanAnswer(for: call, on: node) { draft in
+                    let before = draft.topology
+                    let changes = try draft.undo(revision, for: call)
+                    var after = before
+                    for change in changes { after[change.key] = change.after }
+                    let warnings = after.strandedWorkloads(of: Set(changes.compactMap(\.key.tenant)), since: before)
+                    let note = warnings.isEmpty ? nil : warnings.joined(separator: "\n")
+                    return (changes.filter(\.isVisible).map(PlanAnswer.Item.init), note)
                 })
         }
     }

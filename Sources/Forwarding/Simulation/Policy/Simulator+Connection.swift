@@ -185,14 +185,23 @@ extension Simulator {
         func half(_ offset: Int) -> UInt16 { UInt16(byte(offset)) << 8 | UInt16(byte(offset + 1)) }
         let source: IPAddress
         let destination: IPAddress
-        let ipProtocol: UInt8
-        let transport: Int
+        var ipProtocol: UInt8
+        var transport: Int
         if isV6 {
             guard count >= start + 40, byte(0) >> 4 == 6 else { return nil }
             source = IPAddress(high: word(8), low: word(16), family: .ipv6)
             destination = IPAddress(high: word(24), low: word(32), family: .ipv6)
             ipProtocol = byte(6)
             transport = 40
+            // Hop-by-hop options, routing, destination options and the fragment header. Each has at least eight bytes.
+            while [0, 43, 60, IPProtocol.fragment].contains(ipProtocol) {
+                let isFragment = ipProtocol == IPProtocol.fragment
+                guard count >= start + transport + 8, !isFragment || half(transport + 2) & 0xfff8 == 0 else {
+                    return nil
+                }
+                ipProtocol = byte(transport)
+                transport += isFragment ? 8 : (Int(byte(transport + 1)) + 1) * 8
+            }
         } else {
             guard count >= start + 20, byte(0) >> 4 == 4, byte(0) & 0xf >= 5 else { return nil }
             source = IPAddress(IPv4Address(bits: UInt32(truncatingIfNeeded: word(12) >> 32)))

@@ -12,9 +12,14 @@ package struct LeaseDirectory: Sendable, Equatable {
     }
 
     package let holder: @Sendable (_ address: IPAddress, _ bridge: DevicePath) -> Holder?
+    /// The addresses that were leased last at a port, one of each family at most.
+    package let addresses: @Sendable (PortPath) -> [IPAddress]
 
-    package init(holder: @escaping @Sendable (IPAddress, DevicePath) -> Holder? = { _, _ in nil }) {
-        self.holder = holder
+    package init(
+        addresses: @escaping @Sendable (PortPath) -> [IPAddress] = { _ in [] },
+        holder: @escaping @Sendable (IPAddress, DevicePath) -> Holder? = { _, _ in nil }
+    ) {
+        (self.addresses, self.holder) = (addresses, holder)
     }
 
     package static func == (_: Self, _: Self) -> Bool { true }
