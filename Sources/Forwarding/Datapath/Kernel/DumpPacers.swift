@@ -25,7 +25,8 @@ struct DumpPacers {
     var present = 0
 
     static func isPacer(_ entry: TrackedConnection) -> Bool {
-        entry.original.whole.map { $0.source == address && $0.destinationPort == destinationPort } == true
+        guard entry.zone == 0, let tuple = entry.original.whole else { return false }
+        return tuple.source == address && tuple.destination == address && tuple.destinationPort == destinationPort
     }
 
     /// Adds the pacers that a table lacks, as after a flush or when it has grown.
