@@ -171,6 +171,8 @@ struct NodeEndpoints {
                 return topology.hosts.values.first {
                     $0.tunnelAddresses.values.contains(address) || known[$0.name]?.contains(address) == true
                 }?.name
+                    ?? topology.outsideRouters.lazy.filter { call.caller.tenant ?? $0.path.tenant == $0.path.tenant }
+                    .compactMap { $0.providerRange(containing: address)?.host }.first
             }
             func askOwnerOfDestination() async throws -> TraceAnswer {
                 guard host == nil, let address = try? PacketDescription(parsing: packet).destination else {
@@ -189,7 +191,7 @@ struct NodeEndpoints {
                 }
                 throw APIError.invalid(
                     "\(address)", "isn't the address of a reachable host",
-                    "write a host's address and a port that selvage get published lists")
+                    "write a provider address, or a host's address and a port that selvage get published lists")
             }
             var answer =
                 if let sender { try await ask("\(sender.path)", packet, host: host) } else {
@@ -200,6 +202,10 @@ struct NodeEndpoints {
                     TraceVerdict.dropped(
                         reason: "the host doesn't publish this port for the tenant", notifiesSender: false
                     ).description
+            }
+            if let exit = answer.exit.take(), let rest = try? await ask(Tracer.outside, exit.packet, host: exit.host) {
+                answer.append(rest)
+                answer.onward = rest.onward
             }
             if let onward = answer.onward.take(), let address = try? PacketDescription(parsing: onward).destination,
                 let rest = try? await ask(Tracer.outside, onward, host: owner(of: address) ?? answer.host),
@@ -213,7 +219,7 @@ struct NodeEndpoints {
                 let detour = left.removeFirst()
                 do {
                     var next = try await ask(detour.port, "frame \(detour.frame)")
-                    next.onward = nil
+                    (next.onward, next.exit) = (nil, nil)
                     answer.next.append(next)
                     left += next.detours
                 } catch let error as APIError where error.status == 422 { continue }

@@ -26,6 +26,16 @@ package struct TraceAnswer: Codable, Sendable {
     package var summary: [[String]]?
     /// Between nodes only: the packet that the host sends on, which may reach a published port.
     package var onward: String?
+    /// Between nodes only: set if the packet leaves through another host's network.
+    package var exit: Exit?
+
+    /// A question for the node that knows what happens to the packet there.
+    package struct Exit: Codable, Sendable {
+        package var host: String
+        package var packet: String
+
+        package init(host: String, packet: String) { (self.host, self.packet) = (host, packet) }
+    }
 
     package init(
         host: String, revision: UInt64, steps: [TraceStep], verdict: String, match: [[String]], flow: String,

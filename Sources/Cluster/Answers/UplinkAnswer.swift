@@ -12,6 +12,8 @@ package struct UplinkAnswer: Codable, Sendable, Equatable {
         package var address: String
         /// Autonomous system number.
         package var system: UInt32
+        /// `true` if the session carries IPv4 and IPv6 routes. Otherwise it carries those of its address's family.
+        package var bothFamilies: Bool?
         /// `established`, or an earlier state of the session.
         package var state: String
         /// Time of the last state change by the node's clock, in milliseconds since the Unix epoch.
@@ -28,11 +30,13 @@ package struct UplinkAnswer: Codable, Sendable, Equatable {
         package var problem: String?
 
         package init(
-            address: String, system: UInt32, state: String, sinceMilliseconds: UInt64? = nil, received: Int,
+            address: String, system: UInt32, bothFamilies: Bool? = nil, state: String, sinceMilliseconds: UInt64? = nil,
+            received: Int,
             accepted: Int, announced: Int, liveness: String? = nil, problem: String? = nil
         ) {
             self.address = address
             self.system = system
+            self.bothFamilies = bothFamilies
             self.state = state
             self.sinceMilliseconds = sinceMilliseconds
             self.received = received

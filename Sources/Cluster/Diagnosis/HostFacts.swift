@@ -26,6 +26,8 @@ package struct HostFacts: Codable, Sendable {
     package var interfaces: [InterfaceFacts] = []
     /// Rules and settings of other programs that may get in the way. Those that do are alarms.
     package var conflicts: [ConflictFacts]?
+    /// Whether systemd-networkd may remove the routes of the host's routed underlay.
+    package var losesRoutesToNetworkd: Bool?
     package var paths: [PathFacts] = []
 
     package init(name: String, stage: Stage) {

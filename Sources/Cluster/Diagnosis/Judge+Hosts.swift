@@ -10,6 +10,13 @@ extension Judge {
                 + (host.takenPorts ?? []).compactMap { Self.finding(of: $0, on: host) }
                 + host.interfaces.compactMap { Self.finding(of: $0, on: host.name) }
             for finding in found { add(finding) }
+            if host.losesRoutesToNetworkd == true {
+                add(
+                    Finding(
+                        .warning, .programs, on: host.name, "systemd-networkd on \(host.name)",
+                        "it may remove the underlay's BGP routes whenever it restarts",
+                        remedy: "on \(host.name): set ManageForeignRoutes=no in /etc/systemd/networkd.conf"))
+            }
             for conflict in host.conflicts ?? [] {
                 add(
                     Finding(

@@ -22,6 +22,7 @@ package struct HostSurvey: Sendable {
     package var credentials: (@Sendable () throws -> Credentials)?
     /// The kernel of a running node, which knows it already; `nil` to try it.
     package var kernel: KernelFacts?
+    package var hasRoutedUnderlay = false
     /// `nil` if there is no node.
     private var addresses: Set<IPAddress>?
     /// Virtual ports by interface.
@@ -78,6 +79,7 @@ package struct HostSurvey: Sendable {
         facts.conflicts = SavedRuleset.check().map {
             [ConflictFacts($0.conflict.cause, remedy: $0.conflict.remedy)]
         }
+        if hasRoutedUnderlay { facts.losesRoutesToNetworkd = NetworkdSettings.removesForeignRoutes() }
         // Without these lists, the facts that follow stay unmeasured.
         guard let route = try? RouteNetlink(), let links = try? route.links(), let own = try? route.addresses(of: links)
         else { return facts }

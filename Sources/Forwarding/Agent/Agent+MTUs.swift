@@ -27,12 +27,18 @@ extension Agent {
             }
             interfaces[.port(path)] = .init(mtu: mtu, isOfWorkload: control.topology.ports[path]?.isOfWorkload == true)
         }
+        let before = mtuReport(control)
         control.mtus.interfaces = interfaces
+        if mtuReport(control) != before {
+            control.nextRouteMTUCheck = 0
+            mtuWaker.wake()
+        }
         return control.mtus.update()
     }
 
     /// Reads the routes to other hosts and the reports of those hosts, and renews this host's report. Call it once a second.
     func followPathMTUs(_ control: inout Control) -> Set<Tag> {
+        mtuWaker.drain()
         let now = monotonicNanoseconds()
         let peers = control.topology.hosts.keys.filter { $0 != host }
         let before = (control.mtus.narrowRoutes, control.mtus.received)
@@ -63,12 +69,16 @@ extension Agent {
         }
     }
 
-    /// Also withdraws what no longer holds, even if an earlier run or a port's last host has reported it.
-    private func sendMTUReport(_ control: Control, to peers: [Tag], now: UInt64) {
+    private func mtuReport(_ control: Control) -> MTUTable.Report {
         let zones = control.topology.hosts[host]?.tunnelAddresses.compactMap { name, address in
             control.topology.zones[name]?.overlayMTU(underlay: address.family)
         }
-        let report = control.mtus.report(overlayMTU: zones?.max() ?? 0)
+        return control.mtus.report(overlayMTU: zones?.max() ?? 0)
+    }
+
+    /// Also withdraws what no longer holds, even if an earlier run or a port's last host has reported it.
+    private func sendMTUReport(_ control: Control, to peers: [Tag], now: UInt64) {
+        let report = mtuReport(control)
         var entries = NewLogEntries()
         func send(_ mtu: Int32?, of subject: MTUSubject) {
             if mtu ?? state.reportedMTU(subject) != nil {

@@ -86,6 +86,8 @@ package final class Agent: Sendable {
     package let repairTriggers: [Int32]
     /// A copy of ``MTUTable/narrowRoutes``, for readers that can't wait for `control`.
     package let narrowRoutes = Mutex<[NarrowRoute]>([])
+    /// Has ``followHost(linksChanged:)`` called at once, because an MTU has to be reported or a report has arrived.
+    let mtuWaker: Waker
     let routeWorker: SerialThread
     let prober: PathProber
     let collector: ConnectionCollector
@@ -131,7 +133,8 @@ package final class Agent: Sendable {
         routeWorker = try SerialThread("sel-routes")
         control = Mutex(Control(fabric: Fabric(Topology(), localHost: host), boundary: boundary))
         published = Mutex((Topology(), Fabric(Topology(), localHost: host), []))
-        repairTriggers = datapath.repairTriggers + [boundary.trigger]
+        mtuWaker = try Waker()
+        repairTriggers = datapath.repairTriggers + [boundary.trigger, mtuWaker.descriptor]
         let announcer = Announcer(datapath: datapath)
         self.announcer = announcer
         let signal = try CollectorSignal()
@@ -197,6 +200,7 @@ package final class Agent: Sendable {
     /// Re-evaluates the flows and parked packets that depend on changed state.
     package func stateChanged(_ tags: Set<Tag>) {
         announcer.broadcast(.invalidate(tags))
+        if tags.contains(.mtuReports) { mtuWaker.wake() }
     }
 
     /// Releases the packets that wait for state with these tags: all other hosts have reported that they don't have it.

@@ -63,6 +63,15 @@ extension Fabric {
             .filter { $0 != index.value && ports[Int($0)].isOutside }.map { PortIndex($0) }
     }
 
+    /// The port that a tunnel key stands for at another host. A router's ports to all hosts have one key, and only those with
+    /// ``FabricTables/exits`` are servers of connections.
+    package func port(_ local: PortIndex, at host: HostIndex) -> PortIndex {
+        let record = ports[Int(local.value)]
+        guard record.isOutside, routers[Int(record.device)].hasExits else { return local }
+        return tables.exits[record.device]?.first { ports[Int($0.port)].host == host.value }.map { PortIndex($0.port) }
+            ?? local
+    }
+
     /// The tag of a port's bridge or router.
     package func device(of port: PortIndex) -> Tag {
         let record = ports[Int(port.value)]

@@ -160,6 +160,8 @@ package struct RouterRecord: Sendable {
     package var prefersNear = false
     /// Whether an operator has opened link-local addresses beyond its way out.
     package var reachesLinkLocal = false
+    /// Whether it has ``FabricTables/exits``.
+    package var hasExits = false
     /// The port that leads to the gateways of static routes of equal cost. ``noHops``: there are no such routes.
     /// ``manyHopPorts``: several ports lead to them.
     package var hopPort = RouterRecord.noHops
@@ -168,6 +170,14 @@ package struct RouterRecord: Sendable {
 
     package static let noHops: Int32 = -1
     package static let manyHopPorts: Int32 = -2
+}
+
+/// A compiled `HostExit`.
+package struct ExitRecord: Sendable {
+    package var sources: Prefix
+    package var udpPorts: PortRange?
+    /// The router's port to that host.
+    package var port: Int32
 }
 
 /// A host, as this one reaches it.

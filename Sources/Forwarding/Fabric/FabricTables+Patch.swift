@@ -182,6 +182,7 @@ extension FabricTables {
         routers[Int(index)].isEnabled = false
         policy.removeTranslation(of: path)
         answeredByRouter[index] = nil
+        exits[index] = nil
         hairpins.update(index, [], ports)
         routers[Int(index)].translation = -1
         (routers[Int(index)].root4, routers[Int(index)].root6, routers[Int(index)].size) = (-1, -1, 0)

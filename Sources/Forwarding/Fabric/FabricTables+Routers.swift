@@ -26,6 +26,13 @@ extension FabricTables {
         record.prefersNear = router.prefersNear || router.bgp?.prefersNear == true
         record.reachesLinkLocal =
             router.reach.contains(where: \.isLinkLocal) || !router.translation.nodeAddresses.isEmpty
+        let ownExits = router.hostExits.compactMap { exit in
+            self.index(of: PortPath(outsideOf: router.path, on: exit.host)).map {
+                ExitRecord(sources: exit.sources, udpPorts: exit.udpPorts, port: $0)
+            }
+        }
+        if record.hasExits || !ownExits.isEmpty { exits[index] = ownExits.isEmpty ? nil : ownExits }
+        record.hasExits = !ownExits.isEmpty
         record.hopPort = FabricTables.hopPort(entries)
         record.inbound = policy.chain(router.filters.inbound, of: router.path.tenant)
         record.outbound = policy.chain(router.filters.outbound, of: router.path.tenant)
@@ -36,7 +43,8 @@ extension FabricTables {
                 return TranslationProgram.RouterPort(
                     index: index, name: portPaths[Int(index)].name,
                     addresses: Array(addresses[Int(port.addressStart)..<Int(port.addressStart + port.addressCount)]),
-                    isUplink: port.companion >= 0 && !port.isDaemon)
+                    isUplink: port.companion >= 0 && !port.isDaemon,
+                    isLocalOutside: port.isOutside && port.attachment == .local)
             })
         addTranslated(router.translation, own, &entries)
         let answered = router.translation.answered

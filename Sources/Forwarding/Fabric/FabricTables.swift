@@ -73,6 +73,8 @@ package struct FabricTables: Sendable {
     package var sharedBridges: [Int32: SharedBridge] = [:]
     /// Networks on another tenant's device that operators gave to routers' ports.
     package var granted: [Int32: [Prefix]] = [:]
+    /// By router.
+    package var exits: [Int32: [ExitRecord]] = [:]
     /// BGP peers of uplinks' daemons. An uplink whose configuration has a snippet isn't listed, because its peers aren't known.
     package var daemonPeers: [Int32: Set<IPAddress>] = [:]
     /// Servers that routers' ports relay DHCP and DHCPv6 to.

@@ -15,7 +15,7 @@ struct HealthKey: LearnedKey {
     var digestKey: UInt64 { tag.bits }
     var family: AddressFamily { .ipv4 }
     /// Flows of datagrams to a member depend on its health, as do flows through a service.
-    var tag: Tag { .health(of: member, pool: pool) }
+    var tag: Tag { member == Tag.mtuMember ? .mtuReports : .health(of: member, pool: pool) }
     func port(_ value: MemberHealth) -> Tag { pool }
     var list: UInt64? { member == Tag.mtuMember ? member : nil }
     static func digest(_ value: MemberHealth) -> UInt64 {

@@ -75,6 +75,8 @@ extension Tag {
 
     /// Member whose `detail` is the MTU of a port's interface. The port is the pool.
     package static var mtuMember: UInt64 { ReservedMember.mtu.rawValue }
+    /// Changes with the MTU report of any port.
+    package static var mtuReports: Tag { Tag(bits: mtuMember) }
 
     /// Member that stands for the service behind a port, where the health of pool members is stored.
     package static var serviceMember: UInt64 { ReservedMember.service.rawValue }

@@ -45,7 +45,7 @@ extension UplinkPlan {
 extension BGPPeer {
     /// Whether two sessions lead to one provider, and neither is configured to be preferred.
     fileprivate func isEqualSession(_ other: BGPPeer) -> Bool {
-        system == other.system && address.family == other.address.family && preference == other.preference
+        system == other.system && families == other.families && preference == other.preference
             && prepend == other.prepend && metric == other.metric && told == other.told
             && Set(communities) == Set(other.communities)
     }

@@ -6,6 +6,7 @@ import Wire
 package struct PeerStatus: Sendable, Equatable {
     package var address: String
     package var system: UInt32
+    package var hasBothFamilies: Bool
     /// `established`, or the last state reached: `idle`, `connect`, `active`, `opensent`, `openconfirm`. `down` if the session is disabled.
     package var state = "down"
     /// Start of this state, seconds of the Unix epoch; `nil` if unknown.
@@ -25,6 +26,7 @@ package struct PeerStatus: Sendable, Equatable {
     package init(_ peer: BGPPeer, problem: String? = nil) {
         address = peer.address.description
         system = peer.system
+        hasBothFamilies = peer.hasBothFamilies
         self.problem = problem
     }
 }

@@ -74,6 +74,11 @@ func daemonName(of peer: BGPPeer) -> String {
     "peer_" + String(peer.address.description.map { $0.isHexDigit ? $0 : "_" })
 }
 
+/// The name of a peer's filters for one of its families.
+func daemonName(of peer: BGPPeer, _ family: AddressFamily) -> String {
+    daemonName(of: peer) + (family == peer.address.family ? "" : "_\(family.keyword)")
+}
+
 extension AddressFamily {
     /// The family's name in the languages of routing daemons.
     package var keyword: String { "ipv\(rawValue)" }
@@ -112,6 +117,8 @@ extension UplinkPlan {
         case .frr: FRRDaemon.announcedTable
         }
     }
+
+    var lacksIPv4Address: Bool { !addresses.contains { $0.address.family == .ipv4 } }
 
     /// Own address for a session: the port's address in the peer's network, or any of the same family. For a link-local peer, the port's
     /// link-local address.

@@ -43,7 +43,7 @@ package struct UplinkPlan: Sendable, Equatable {
                 $0.prefix.length <= destination.length && $0.prefix.contains(destination.address)
             }
         }
-        let ways = uplinks.flatMap(\.peers).map(\.address.family) + others.map(\.family)
+        let ways = uplinks.flatMap(\.peers).flatMap(\.families) + others.map(\.family)
         return Set([AddressFamily.ipv4, .ipv6].filter { family in ways.count { $0 == family } == 1 })
     }
 

@@ -24,6 +24,8 @@ package struct DesiredHostState: Sendable, Equatable {
         var routed: [Prefix]
         /// Empty before ``TunnelKeys/trackingFormat``.
         var frontends: [Frontend] = []
+        /// The provider addresses at this host.
+        var providerRanges: [Prefix] = []
         var pods: PodNetwork?
         /// The addresses of the pods on this host, in order.
         var localPods: [IPAddress] = []
@@ -38,6 +40,9 @@ package struct DesiredHostState: Sendable, Equatable {
         var port: PortPath
         /// MACs of the bridge's routers. Those of workloads are learned.
         var routers: [MACAddress]
+        /// MACs of the bridge's bound ports.
+        var workloads: [MACAddress] = []
+        var isInSegment = false
     }
 
     /// Published ports of one workload or pool.
@@ -100,8 +105,13 @@ package struct DesiredHostState: Sendable, Equatable {
                 let linked = topology.ports.linked(of: port.path.device).compactMap {
                     $0.peer.flatMap { topology.ports[$0] }
                 }
+                let bound = topology.ports(of: port.path.device).filter {
+                    $0.host != nil && $0.card == nil && !$0.awaitsMAC
+                }
                 nics.append(
-                    SharedNIC(name: nic, port: port.path, routers: linked.map(\.mac).sorted { $0.bits < $1.bits }))
+                    SharedNIC(
+                        name: nic, port: port.path, routers: linked.map(\.mac).sorted { $0.bits < $1.bits },
+                        workloads: bound.map(\.mac), isInSegment: port.segment != nil))
             }
         }
         let containers = ports.filter { !$0.published.isEmpty }
@@ -126,13 +136,17 @@ package struct DesiredHostState: Sendable, Equatable {
     private mutating func add(_ router: Router, _ topology: Topology, _ host: String) {
         let own = topology.ports(of: router.path).filter { !$0.isMonitor }.flatMap(\.addresses)
         let networks = own.map(\.network)
-        let sources = own.map(\.address).filter { address in !EgressPolicy.hostOnly.contains { $0.contains(address) } }
+        let ranges = router.providerRanges.filter { $0.host == host }.map(\.network).sorted()
+        let sources = own.map(\.address).filter { address in
+            !(EgressPolicy.hostOnly + ranges).contains { $0.contains(address) }
+        }
         let known =
             networks + router.routes.map(\.destination) + router.translation.answered.sorted().map { Prefix($0) }
         var egress = Egress(
-            router: router.path, families: Set(networks.map(\.family)), reach: router.reach,
+            router: router.path, families: Set((networks + ranges).map(\.family)), reach: router.reach,
             addresses: Transit.families.flatMap { family in sources.filter { $0.family == family }.prefix(2) },
             routed: router.bgp == nil ? known : Transit.families.map(Prefix.all))
+        egress.providerRanges = ranges
         egress.pods = topology.podNetwork(behind: router.path, on: host)
         if let bridge = egress.pods?.bridge {
             egress.localPods = topology.ports(on: host) {

@@ -49,7 +49,11 @@ package struct EgressPolicy: Sendable, Equatable {
     ///   - hosts: all hosts, this one too; `nil` if they aren't known yet.
     ///   - crowding: routers beyond their share of tracked connections.
     ///   - own: all addresses of this host.
-    init(_ desired: DesiredHostState, hosts: [Exposure]?, crowding: [DevicePath], own: [IPAddress] = []) {
+    ///   - gateways: the next hops of its default routes.
+    init(
+        _ desired: DesiredHostState, hosts: [Exposure]?, crowding: [DevicePath], own: [IPAddress] = [],
+        gateways: Set<IPAddress> = []
+    ) {
         // Hosts have addresses that nobody knows, as behind NAT. So no destination is safe.
         let tunnels = desired.tunnelPorts.map { PortRange($0, $0) }
         entries = [
@@ -73,6 +77,17 @@ package struct EgressPolicy: Sendable, Equatable {
         for host in hosts { addPublished(of: host) }
         let addresses = desired.tunnelAddresses.union(hosts.flatMap(\.addresses)).sorted().map { Prefix($0) }
         if !addresses.isEmpty { entries.append(Entry(networks: addresses, verdict: .refused("an address of a host"))) }
+        for egress in desired.egresses where !egress.providerRanges.isEmpty {
+            let inRange = gateways.filter { gateway in egress.providerRanges.contains { $0.contains(gateway) } }
+            if !inRange.isEmpty {
+                entries.append(
+                    Entry(router: egress.router, networks: inRange.sorted().map { Prefix($0) }, verdict: .passes))
+            }
+            entries.append(
+                Entry(
+                    router: egress.router, networks: egress.providerRanges,
+                    verdict: .refused("a provider address that nothing uses")))
+        }
     }
 
     /// Pods reach all that their node reaches. Link-local addresses count only if the node has them: clouds put their metadata
@@ -111,10 +126,13 @@ package struct EgressPolicy: Sendable, Equatable {
         }
     }
 
-    package func verdict(from router: DevicePath, to address: IPAddress, ipProtocol: UInt8, port: UInt16) -> Verdict {
+    /// - Parameter isTranslated: whether the connection needs the host's SNAT, which supports only some protocols.
+    package func verdict(
+        from router: DevicePath, to address: IPAddress, ipProtocol: UInt8, port: UInt16, isTranslated: Bool = true
+    ) -> Verdict {
         if dedicated.contains(router) {
             if ipProtocol == IPProtocol.gre { return .refused("the protocol of the hosts' tunnels") }
-        } else if !Self.protocols.contains(ipProtocol) {
+        } else if isTranslated, !Self.protocols.contains(ipProtocol) {
             return .refused("neither TCP, UDP, SCTP nor ICMP")
         }
         let entry = entries.first { entry in

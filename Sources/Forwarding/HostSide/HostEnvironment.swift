@@ -23,6 +23,8 @@ package struct HostEnvironment: Sendable, Equatable {
     package var peerAddress: IPAddress?
     /// The peer addresses of all nodes.
     package var nodeAddresses: Set<IPAddress> = []
+    /// The host's ports that are active for their Ethernet segments.
+    package var activePorts: Set<PortPath> = []
     package var cpus = 1
 
     package init(_ state: HostState) { self.state = state }

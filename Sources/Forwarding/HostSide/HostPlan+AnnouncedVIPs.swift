@@ -10,7 +10,7 @@ extension HostPlan {
     var hasUntranslatedReplies: Bool { desired.sharesVIPConnections && !desired.vips.isEmpty }
 
     /// Other firewalls drop invalid packets.
-    private static let forgiveInvalid = "ct state invalid notrack"
+    static let forgiveInvalid = "ct state invalid notrack"
 
     /// Call this before the other rules for egress links.
     mutating func addUntranslatedReplyRules() {
@@ -30,16 +30,21 @@ extension HostPlan {
         }
     }
 
+    /// Returns the name of a chain that routes a packet and its connection to an egress link.
+    mutating func addSteeringWithoutNAT(by mark: UInt32) -> String {
+        let chain = "route_vip\(mark & 0xff)"
+        if network.rules.packets.chains[chain] == nil {
+            append(
+                chain, Self.setMark(mark), Self.forgiveInvalid, "ct direction original \(Self.setConnectionMark(mark))")
+        }
+        return chain
+    }
+
     mutating func addUntranslatedRequestRules() {
         if vips.untranslated.isEmpty { return }
         for (group, members) in vips.untranslated.sorted(by: { $0.key < $1.key }) {
-            let (shard, steering) = ("routed_vips\(group.shard)", "route_vip\(group.mark & 0xff)")
+            let (shard, steering) = ("routed_vips\(group.shard)", addSteeringWithoutNAT(by: group.mark))
             if network.rules.packets.chains[shard] == nil { append("routed_vips", "jump \(shard)") }
-            if network.rules.packets.chains[steering] == nil {
-                append(
-                    steering, Self.setMark(group.mark), Self.forgiveInvalid,
-                    "ct direction original \(Self.setConnectionMark(group.mark))")
-            }
             let elements = members.map { "\($0.address) . \($0.ipProtocol) . \($0.port)" }.sorted()
             append(
                 shard, "\(group.entry.family.keyword) daddr . meta l4proto . th dport \(set(elements)) goto \(steering)"

@@ -73,7 +73,7 @@ extension HostPlan {
     }
 
     /// One match for each family that the networks have.
-    private func matches(_ field: String, _ networks: [Prefix], _ only: AddressFamily? = nil) -> [String] {
+    func matches(_ field: String, _ networks: [Prefix], _ only: AddressFamily? = nil) -> [String] {
         Transit.families.filter { only ?? $0 == $0 }.compactMap { family in
             let own = networks.filter { $0.family == family }.outermost
             return own.isEmpty ? nil : "\(family.keyword) \(field) \(set(own))"

@@ -28,6 +28,7 @@ extension HostPlan {
         }
         for forward in network.forwards where forward.ipProtocol != IPProtocol.sctp { addProbes(for: forward) }
         addAnnouncedVIPProbes()
+        addProviderProbes()
     }
 
     /// Tries one VIP of each family.
@@ -69,7 +70,7 @@ extension HostPlan {
         }
     }
 
-    private static func request(_ ipProtocol: UInt8, from source: IPAddress, to destination: IPAddress, _ port: UInt16)
+    static func request(_ ipProtocol: UInt8, from source: IPAddress, to destination: IPAddress, _ port: UInt16)
         -> ConnectionTuple
     {
         ConnectionTuple(

@@ -29,9 +29,6 @@ extension HostPlan {
     static let isPublished = "ct mark & \(HostMark.connectionMask & ~0xff) == \(HostMark.base)"
     static let isOutbound = "ct original zone \(EgressID.zones.lowerBound)-\(EgressID.zones.upperBound)"
     static let refusal = "reject with icmpx admin-prohibited"
-    /// Source ports for workloads' connections. Servers such as NFS trust low ones, and most UDP servers of hosts have low ones or
-    /// those in between: a workload with such a port would speak for that server, and get its packets.
-    private static let sourcePorts = [10_000...29_999, 61_000...65_535]
 
     /// Translations come just ahead of those of Docker and podman, whose networks a tenant's may overlap. The filters come
     /// before the mangle table, where others change marks.
@@ -85,6 +82,7 @@ extension HostPlan {
             addSteering()
             addAdmission()
             addEgressFilters()
+            addProviderSourceTranslation()
             addPodSourceTranslation()
             addSourceTranslation()
         }
@@ -144,6 +142,7 @@ extension HostPlan {
                 "ct direction original \(Self.connectionMark) " + jumpByEgress(to: "mark") { "\($0.mark)" })
         }
         addPodSteering()
+        addProviderSteering()
         append("late", "\(from) \(Self.hasEgressMark) meta mark set meta mark | \(HostMark.hairpin)")
         append("last", "\(Self.toEgress) meta mark set 0")
     }
@@ -163,6 +162,7 @@ extension HostPlan {
 
     private mutating func addAdmission() {
         for (_, id) in egresses { append("reply\(id.value)", "\(Self.connectionMark) == \(id.mark) accept") }
+        addProviderAdmission()
         addPodAdmission()
         append("admit", "\(Self.fromEgress) goto from_egress")
         append(
@@ -211,6 +211,9 @@ extension HostPlan {
                 let closed = closedNetworks(behind: name, family).filter { $0.family == family }.outermost
                 let match = closed.isEmpty ? "meta nfproto \(family)" : "\(family.keyword) daddr != \(set(closed))"
                 append("forward", "\(from) ct status & dnat == 0 \(link.match("oif")) \(match) accept")
+                if !network.routed.isEmpty {
+                    append("forward", "\(from) ct state untracked \(link.match("oif")) \(match) accept")
+                }
             }
         }
         for chain in ["input", "forward"] {
@@ -224,58 +227,6 @@ extension HostPlan {
         }
         // Replies to such a port would take tunnel packets away from the host.
         append("last", "\(Self.isOutbound) ct direction original udp sport \(set(desired.tunnelPorts)) drop")
-    }
-
-    private mutating func addSourceTranslation() {
-        for (egress, number) in egresses {
-            for family in Transit.families where !egress.inside.contains(.all(family)) {
-                let targets = (localTargets[number.mark] ?? []).filter { $0.family == family }.sorted()
-                let inside = (egress.inside + EgressPolicy.hostOnly).filter { $0.family == family }.outermost
-                if targets.isEmpty { continue }
-                // The client keeps its address. Translating it to itself keeps later chains from masquerading it.
-                let ip = family.keyword
-                append(
-                    "outward",
-                    "oifname \"\(number.interface)\" \(ip) daddr \(set(targets)) \(ip) saddr != \(set(inside)) iif != 0 "
-                        + "ct original zone 0 snat \(ip) to \(ip) saddr")
-            }
-        }
-        for family in Transit.families
-        where !network.vips.isEmpty || network.forwards.contains(where: { $0.entry?.family == family }) {
-            let (ip, local) = (family.keyword, EgressPolicy.hostOnly.filter { $0.family == family })
-            append(
-                "outward",
-                "\(Self.toEgress) \(ip) daddr \(Transit.entryNetwork(family)) \(ip) saddr != \(set(local)) iif != 0 ct original zone 0 snat \(ip) to \(ip) saddr"
-            )
-        }
-        for own in desired.transit {
-            append("outward", "\(Self.toEgress) snat \(own.family.keyword) to \(own)")
-            append("own_outward", "\(Self.fromEgress) snat \(own.family.keyword) to \(Transit.router(own.family))")
-        }
-        for number in PublishedPort.Transport.allCases.map(\.number) {
-            let ports = freeSourcePorts(number)
-            append(
-                "outward",
-                "\(Self.isOutbound) meta l4proto \(number) masquerade to :\(ports.lowerBound)-\(ports.upperBound)")
-        }
-        append("outward", "\(Self.isOutbound) masquerade")
-    }
-
-    /// The longest run of source ports that aren't published.
-    private func freeSourcePorts(_ ipProtocol: UInt8) -> ClosedRange<Int> {
-        let published = network.forwards.filter { $0.ipProtocol == ipProtocol }.map(\.ports).sorted {
-            $0.lowerBound < $1.lowerBound
-        }
-        var runs: [ClosedRange<Int>] = []
-        for range in Self.sourcePorts {
-            var first = range.lowerBound
-            for taken in published where taken.upperBound >= first && taken.lowerBound <= range.upperBound {
-                if taken.lowerBound > first { runs.append(first...Int(taken.lowerBound) - 1) }
-                first = Int(taken.upperBound) + 1
-            }
-            if first <= range.upperBound { runs.append(first...range.upperBound) }
-        }
-        return runs.filter { $0.count >= 1000 }.max { $0.count < $1.count } ?? Self.sourcePorts[0]
     }
 
     private mutating func addForwards() {
@@ -321,12 +272,17 @@ extension HostPlan {
             if ports.first == ports.last {
                 words.append(": \(forward.targetPort)")
             } else if ports.first != forward.targetPort {
-                let name = "ports_\(ports.first)_\(ports.last)_to_\(forward.targetPort)"
-                network.rules.packets.shifts[name] = RuleSet.Shift(forward.ports, to: forward.targetPort)
-                words.append(": th dport map @\(name)")
+                words.append(": th dport map @\(addShift(forward.ports, to: forward.targetPort))")
             }
             append("published", words.joined(separator: " "))
         }
+    }
+
+    /// Returns the name of a map from a range of ports to another.
+    mutating func addShift(_ ports: ClosedRange<UInt16>, to first: UInt16) -> String {
+        let name = "ports_\(ports.lowerBound)_\(ports.upperBound)_to_\(first)"
+        network.rules.packets.shifts[name] = RuleSet.Shift(ports, to: first)
+        return name
     }
 
     mutating func append(_ chain: String, _ rules: String...) {

@@ -32,6 +32,9 @@ extension HostPlan {
         network.pairs.append(pair)
         network.promiscuous.insert(nic.name)
         descriptions[bound] = "the shared NIC of \(nic.port)"
+        if link.kind == "bridge", !nic.isInSegment || environment.activePorts.contains(nic.port) {
+            claimMACs(of: nic, onBridge: link)
+        }
 
         let mark = HostNetwork.sharingMark
         let isGroup = "ether daddr & 01:00:00:00:00:00 == 01:00:00:00:00:00"
@@ -56,5 +59,16 @@ extension HostPlan {
                 "ether daddr \(mac) meta pkttype set host fwd to \"\(pair.name)\"",
                 "\(isGroup) dup to \"\(pair.name)\"", "fwd to \"\(nic.name)\"",
             ])
+    }
+
+    /// A Linux bridge learns no MACs from its own interface, so it would flood the overlay's traffic to all its guests. And
+    /// br_netfilter would reassemble fragments into packets that are too large for the pair.
+    private mutating func claimMACs(of nic: DesiredHostState.SharedNIC, onBridge link: RouteNetlink.Link) {
+        // A tenant chooses its workloads' MACs, and must not take the host's frames out of its firewall's tracking.
+        let own = Set(state.links.compactMap(\.mac))
+        let macs = Set((nic.routers + nic.workloads).prefix(Self.maxLearnedMACs)).subtracting(own)
+        if macs.isEmpty { return }
+        network.localMACs[link.index] = macs
+        append("early", "\(link.match("iif")) ether daddr \(set(macs.map(\.description).sorted())) notrack")
     }
 }

@@ -56,9 +56,14 @@ extension HostPlan {
         let (destination, port) = (key.ipDestination, key.destinationPort)
         let own = Set(state.addresses.values.joined().map(\.address))
         if own.contains(key.ipSource) { return .dropped("the source \(key.ipSource) is an address of the host") }
-        let verdict = policy.verdict(from: router, to: destination, ipProtocol: key.ipProtocol, port: port)
-        if case .refused(let reason) = verdict { return .dropped("refused by the host: \(reason)") }
         let egress = desired.egresses.first { $0.router == router }
+        let keepsSource = egress?.providerRanges.contains { $0.contains(key.ipSource) } == true
+        if keepsSource, providerLink(of: key.ipSource) == nil {
+            return .dropped("the source \(key.ipSource) is an address of another host, or of the gateway")
+        }
+        let verdict = policy.verdict(
+            from: router, to: destination, ipProtocol: key.ipProtocol, port: port, isTranslated: !keepsSource)
+        if case .refused(let reason) = verdict { return .dropped("refused by the host: \(reason)") }
         if let forward = network.forward(
             to: destination, isOwn: own.contains(destination), ipProtocol: key.ipProtocol, port: port)
         {
@@ -67,7 +72,12 @@ extension HostPlan {
                 target.flatMap { nodeAddress(of: $0, destination.family) }
                 ?? desired.transit.first { $0.family == destination.family }
             return OutboundStep(
-                "published port: forwarded to \(forward.target) port \(forward.targetPort(of: port))", source: client)
+                "published port: forwarded to \(forward.target) port \(forward.targetPort(of: port))",
+                source: keepsSource ? key.ipSource : client)
+        }
+        if providerLink(of: destination) != nil {
+            let transit = desired.transit.first { $0.family == destination.family }
+            return OutboundStep("a provider address of this host", source: keepsSource ? key.ipSource : transit)
         }
         if own.contains(destination) {
             let how = egress?.isDedicated == true ? "without NAT" : "allowed by the reach setting"
@@ -84,13 +94,23 @@ extension HostPlan {
         {
             return .dropped("refused by the host: a private network behind \(nic)")
         }
-        if egress?.pods?.settings.routedNetworks.contains(where: { $0.contains(destination) }) == true {
+        if keepsSource || egress?.pods?.settings.routedNetworks.contains(where: { $0.contains(destination) }) == true {
             return OutboundStep("leaves via \(nic), without NAT", source: key.ipSource)
         }
-        return OutboundStep("leaves via \(nic), with SNAT to that interface's address", source: source)
+        let link = egresses.first { $0.egress.router == router }?.number.interface
+        let sourcePort = network.forwards.lazy.filter { forward in
+            forward.link == link
+                && forward.address.map { address in state.addresses[nic]?.contains { $0.address == address } == true }
+                    ?? true
+        }.compactMap { $0.sourcePort(of: key) }.first
+        let text = "leaves via \(nic), with SNAT to that interface's address"
+        return OutboundStep(text + (sourcePort.map { " and the published port \($0)" } ?? ""), source: source)
     }
 
     private func followRouted(_ request: ConnectionTuple) -> InboundStep? {
+        if let egress = providerLink(of: request.destination)?.egress {
+            return .published(interface: egress.bound, request, text: "a provider address: routed without NAT")
+        }
         let egress = desired.egresses.first { egress in
             guard let pods = egress.pods else { return false }
             return pods.settings.routedNetworks.contains { $0.contains(request.source) }

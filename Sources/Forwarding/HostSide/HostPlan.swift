@@ -27,6 +27,8 @@ package struct HostPlan: Sendable {
     package internal(set) var issues: [Issue] = []
     /// The addresses of VIPs with `announce` that the rules accept, and that no host has.
     package internal(set) var announceable: Set<IPAddress> = []
+    /// The provider addresses that the host answers ARP and NDP for.
+    package internal(set) var proxies: [ProviderProxy] = []
     /// The purpose of each pair in words, by its bound end.
     package internal(set) var descriptions: [String: String] = [:]
 
@@ -50,6 +52,7 @@ package struct HostPlan: Sendable {
         self.environment = environment
         for attachment in desired.attachments { add(attachment) }
         addEgresses()
+        addProviderRanges()
         for nic in desired.nics { add(nic) }
         var taken: [(ports: PublishedPort, owner: String)] = []
         for published in desired.publishedTargets { add(published, &taken) }
@@ -71,7 +74,7 @@ package struct HostPlan: Sendable {
         if let address = environment.peerAddress { own.addresses.insert(address) }
         policy = EgressPolicy(
             desired, hosts: environment.otherHosts.map { [own] + $0 }, crowding: crowding,
-            own: state.addresses.values.joined().map(\.address))
+            own: state.addresses.values.joined().map(\.address), gateways: state.gateways)
         if egresses.contains(where: \.egress.isDedicated) {
             network.minimums = Self.nodeMinimums(cpus: environment.cpus)
         }
@@ -219,7 +222,7 @@ package struct HostPlan: Sendable {
                 if let frontend = egress?.frontends.first(where: { $0.has(item) && $0.owner == published.owner }) {
                     forward.entry = frontend.entries.first { $0.family == target.family }
                     // A container's replies come to this host without any state, unless the router has another route to the client.
-                    if frontend.isOfContainer {
+                    if frontend.isMasqueraded {
                         forward.entryClients = egress?.inside.filter { $0.family == target.family }
                     }
                 }

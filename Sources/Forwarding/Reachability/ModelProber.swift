@@ -239,7 +239,11 @@ final class ModelProber {
         var arrival: ProbeResult.Arrival
         if let (server, seen) = delivery {
             // Hosts pass on only what they can translate.
-            if server.port.path.isOutside, service != Service.ping, Service.parts(of: service).port == nil { return }
+            if server.port.path.isOutside, !server.granted.contains(seen.ipSource.number), service != Service.ping,
+                Service.parts(of: service).port == nil
+            {
+                return
+            }
             arrival = .init(
                 at: server.id, isDeclared: server.declared.contains(seen.ipDestination), rules: rules, prober: self,
                 vip: vip)

@@ -27,10 +27,11 @@ extension Frontend {
 }
 
 extension Router {
-    /// The router with all its ports published on every host.
+    /// The router with all its ports published on every host, and its provider addresses at the model's only host.
     var publishingEverywhere: Router {
         var router = self
         for place in publications.indices { router.publications[place].hosts = [] }
+        for place in providerRanges.indices { router.providerRanges[place].host = Region.host }
         return router
     }
 }

@@ -196,6 +196,7 @@ struct Region {
         for router in routers {
             networks.formUnion(router.routes.map(\.destination) + router.routes.compactMap(\.source))
             if router.outside == .hosts { networks.formUnion(Transit.families.map(Transit.network)) }
+            networks.formUnion(router.providerRanges.map(\.network))
             single += router.translation.answered
             for case .gateway(let address, _) in router.routes.map(\.nextHop) { single.append(address) }
             for case .source(let target) in router.translation.rules.map(\.action) {

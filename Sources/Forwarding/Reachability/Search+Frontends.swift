@@ -63,7 +63,9 @@ extension Search {
                 if frontend.isInRouter {
                     let unseen = services.subtracting(seen[address] ?? Services())
                     seen[address, default: Services()].formUnion(services)
-                    for sender in tried where !sender.isHost { probe(address, unseen, from: sender, counts, add) }
+                    for sender in tried where sender.terminal.sends(to: address) {
+                        probe(address, unseen, from: sender, counts, add)
+                    }
                 }
                 guard let (entry, entryServices) = entry(of: frontend, services, family),
                     let edge = byID[.edge(PortPath(outsideOf: frontend.device, on: Region.host))]
@@ -100,8 +102,6 @@ extension Search {
     private struct Sender {
         var terminal: Terminal
         var sources: [(class: Int, address: IPAddress)]
-
-        var isHost: Bool { terminal.port.kind == .router && terminal.port.path.isOutside }
     }
 
     private func probe(

@@ -154,8 +154,8 @@ struct Search {
         var found: [Way: [OpenServices]] = [:]
         let hasPublishedPorts = !region.publishedPorts.isEmpty
         var pairs = 0
-        // Hosts send nothing but the clients of frontends.
-        for client in clients where !client.port.path.isOutside && !budget.isSpent {
+        // Hosts send nothing but the clients of frontends and of provider addresses.
+        for client in clients where !(client.port.path.isOutside && client.granted.isEmpty) && !budget.isSpent {
             let isOfInterest = side == .either && isFocused(client.id)
             for (source, address) in sources(of: client, in: from) where family ?? address.family == address.family {
                 for destination in isOfInterest ? all : focused {
@@ -167,7 +167,7 @@ struct Search {
                         let target = partition.addresses[destination].samples.first(where: {
                             $0 != address && !client.declared.contains($0)
                         }),
-                        target.family == address.family,
+                        target.family == address.family, client.sends(to: target),
                         !hasPublishedPorts || !Transit.contains(Prefix(target))
                     else { continue }
                     let asked = Services(services).subtracting(partition.endpoints[target] ?? Services())
@@ -192,10 +192,12 @@ struct Search {
         return found
     }
 
-    /// Hosts forward nothing to the transit network, nor back to their attachments.
+    /// Hosts forward nothing to the transit network, nor back to their attachments or to the sender's own provider
+    /// addresses.
     func isLost(_ arrival: ProbeResult.Arrival, _ target: IPAddress) -> Bool {
         guard case .edge(let port) = arrival.at, arrival.vip == nil, port.isOutside else { return false }
         return Transit.contains(Prefix(target))
+            || byID[arrival.at]?.granted.contains(target.number) == true && !redirected.contains(target.number)
             || hostRouted.contains(target.number) && !redirected.contains(target.number)
     }
 

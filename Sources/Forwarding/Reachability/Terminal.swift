@@ -32,12 +32,17 @@ struct Terminal {
     var gateways: [Port] = []
     /// Of a host's attachment: the only addresses that the host sends here.
     var routed: Addresses?
+    /// Of a router's port to the hosts: its provider addresses.
+    var granted = Addresses()
     /// Whether DHCP leased all of ``declared``.
     var isLeased = false
 
     var tenant: String { port.path.device.tenant }
     var leadsOutside: Bool { port.leadsOutside || !beyond.isEmpty }
     var addresses: Addresses { Addresses(addresses: declared).union(spare).union(beyond) }
+
+    /// Whether packets for an address may come in here untranslated.
+    func sends(to address: IPAddress) -> Bool { !port.path.isOutside || granted.contains(address.number) }
 }
 
 /// Bridges that are linked to each other, with their routers.
@@ -97,7 +102,12 @@ extension Terminal {
         let routed = port.routes(in: model).map(\.destination).filter { $0.length > 0 } + port.addresses.map(\.network)
         beyond = Addresses.routed.subtracting(inside)
         // The host's own addresses toward the router are as good as any.
-        if !port.path.isOutside { beyond.formUnion(Addresses(networks: routed)) }
+        guard port.path.isOutside else {
+            beyond.formUnion(Addresses(networks: routed))
+            return
+        }
+        granted = Addresses(networks: model.routers[port.path.device]?.providerRanges.map(\.network) ?? [])
+        beyond.subtract(granted)
     }
 
     init(

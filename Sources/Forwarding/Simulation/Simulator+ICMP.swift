@@ -153,6 +153,8 @@ extension Simulator {
     }
 
     private mutating func errorSource(_ index: Int32, _ family: AddressFamily) -> IPAddress? {
+        // A provider would drop an error from the router's transit address.
+        if isProviderDestination(key.ipDestination, at: index) { return key.ipDestination }
         let port = portRecords[Int(index)]
         if let own = fabric.address(of: port.record, toward: key.ipSource) { return own }
         return family == .ipv6 ? IPAddress(IPv6Address.linkLocal(for: port.mac)) : nil

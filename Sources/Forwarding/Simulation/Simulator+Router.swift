@@ -126,6 +126,9 @@ extension Simulator {
         _ packet: borrowing SimulatedPacket
     ) {
         if port.checksSources, !acceptsSource(index, port, router) { return drop(.foreignSource, at: index) }
+        if router.hasExits, forgesInsideSource(at: index, root: root, router.tag) {
+            return drop(.foreignSource, at: index)
+        }
         let place = FilterContext(inPort: index, outPort: -1, device: router.tag)
         current.translating.view = router.translation
         guard router.translation < 0 || translateDestination(place, packet) else { return }
@@ -158,6 +161,8 @@ extension Simulator {
         current.hasSkippedRoute = false
         var chosen = choose(staticMatch, learned, destination, root: root, router)
         if current.hasSkippedRoute { chosen = reconsider(chosen, to: destination, from: index, place) }
+        // A provider's address that nothing uses would return to its host.
+        if router.hasExits, chosen?.length == 0, isProviderDestination(destination, at: index) { chosen = nil }
         guard let (record, prefixLength) = chosen else {
             if isTracing { note("router", router: port.device, "no route to \(destination)") }
             drop(.noRoute, at: index)
@@ -255,6 +260,10 @@ extension Simulator {
             {
                 current.published = nil
             }
+        }
+        var route = route
+        if router.hasExits, prefixLength == 0, portRecords[Int(route.port)].isOutside {
+            route.port = exit(insteadOf: route.port)
         }
         if isDirect { verdict.mask.includeDestination(prefix: destination.family.width) }
         guard let mac = resolve(next, behind: route.port) else {

@@ -19,7 +19,7 @@ extension DockerDriver {
     private static let secondaryTable: UInt32 = 0x5e
 
     /// Whether a container also has a network of another driver that leads outside; `nil` if Docker doesn't say.
-    static func hasOtherGateway(container: String?) async -> Bool? {
+    static func hasOtherGateway(container: String?, driver: String? = nil) async -> Bool? {
         // Unlike the container's own page, the list doesn't wait for the end of its start.
         guard let container, case let filter = percentEncoded(#"{"name":["\#(container)"]}"#),
             let all = try? await ask("/containers/json?all=1&filters=\(filter)", seconds: 2),
@@ -27,7 +27,8 @@ extension DockerDriver {
         else { return nil }
         for name in own[at: "NetworkSettings", "Networks"].members.map(\.key) {
             guard let network = try? await ask("/networks/\(percentEncoded(name))", seconds: 2) else { return nil }
-            if network[at: "Driver"].word != "selvage", network[at: "Internal"] != true { return true }
+            let own = network[at: "Driver"].word
+            if own != "selvage", driver ?? own == own, network[at: "Internal"] != true { return true }
         }
         return false
     }

@@ -332,11 +332,14 @@ package struct DockerDriver: Sendable {
         let container = try? await name(veth, body, seconds: 2)
         let networks = topology.networks(behind: planned.gateways, of: known.path.device)
         // While Docker itself starts, ports that this network can't publish show that the container has another.
-        let cannotPublish =
-            !body[at: "Options", "com.docker.network.portmap"].items.isEmpty
-            && !topology.isAttached(node.name, to: known.path.device)
+        let hasPorts = !body[at: "Options", "com.docker.network.portmap"].items.isEmpty
+        let cannotPublish = hasPorts && !topology.isAttached(node.name, to: known.path.device)
         let isSecondary = networks.isEmpty ? false : await Self.hasOtherGateway(container: container) ?? cannotPublish
-        try await noteContainer(veth, body, publishes: !isSecondary)
+        // From version 28, Docker also passes the ports that its own bridge publishes.
+        let isPublishedByDocker =
+            networks.isEmpty && hasPorts
+            ? await Self.hasOtherGateway(container: container, driver: "bridge") ?? cannotPublish : false
+        try await noteContainer(veth, body, publishes: !isSecondary && !isPublishedByDocker)
         Task {
             do {
                 // Docker answers nothing until it has restarted its containers.

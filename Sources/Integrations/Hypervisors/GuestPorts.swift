@@ -28,6 +28,9 @@ package struct GuestPorts: Sendable {
     /// The addresses that running guests had before their subnets changed, newest first. An undo of the change brings them back.
     private var formerAddresses: [PortPath: [InterfaceAddress]] = [:]
     private static let mostFormerAddresses = 8
+    /// Bridges whose subnets are as at the node's start. Their running guests keep their addresses: up to version 0.6, those didn't
+    /// follow subnets, and a new address must not make a guest reachable by an upgrade alone.
+    private var unchangedBridges: [DevicePath: Bridge]
     private var unpluggedSince: [PortPath: Double] = [:]
     private var displacedSince: [BridgeMember: Double] = [:]
     private var lastPlanned = 0.0
@@ -37,7 +40,11 @@ package struct GuestPorts: Sendable {
     private var timeOfDay: UInt32 = 0
     private var inventoryTime: Int64 = 0
 
-    package init(host: String) { self.host = host }
+    /// - Parameter stored: the topology with which the node has started.
+    package init(host: String, stored: Topology = Topology()) {
+        self.host = host
+        unchangedBridges = stored.bridges.values.filter { $0.hostBridge != nil }.reduce(into: [:]) { $0[$1.path] = $1 }
+    }
 
     package var nextRelease: Double? {
         unpluggedSince.values.map { $0 + Self.releaseSeconds }.filter { $0 > lastPlanned }.min()
@@ -59,6 +66,9 @@ package struct GuestPorts: Sendable {
         let bridges = Dictionary(
             topology.bridges.values.compactMap { bridge in bridge.hostBridge.map { ($0, bridge.path) } },
             uniquingKeysWith: min)
+        unchangedBridges = unchangedBridges.filter { path, old in
+            topology.bridges[path].map { ($0.networks, $0.advertised) == (old.networks, old.advertised) } ?? false
+        }
         let byID = Dictionary(grouping: ports, by: \.guest?.id)
         var (connections, present): ([Step], Set<PortPath>) = ([], [])
         let (all, displaced) = (tracker.plugged, exchange(&displacedSince, with: [:]))
@@ -134,8 +144,14 @@ package struct GuestPorts: Sendable {
 
     private func isOutdated(_ port: Port, for plugged: PluggedNIC, in topology: Topology) -> Bool {
         if updated(port, for: plugged, in: topology) != port { return true }
-        guard port.host == host, let bridge = topology.bridges[port.path.device] else { return false }
+        guard port.host == host, followsSubnets(port), let bridge = topology.bridges[port.path.device] else {
+            return false
+        }
         return !GuestAddresses(of: port, plugged.nic, on: bridge).areCurrent
+    }
+
+    private func followsSubnets(_ port: Port) -> Bool {
+        port.host == nil || port.host == host && unchangedBridges[port.path.device] == nil
     }
 
     /// A port as it should be while its guest is plugged in here.
@@ -193,7 +209,7 @@ package struct GuestPorts: Sendable {
             try takeFixedAddresses(for: plugged, to: &port, on: bridge, in: &edit)
         }
         let current = GuestAddresses(of: port, nic, on: bridge)
-        if port.host ?? host == host, !current.areCurrent {
+        if followsSubnets(port), !current.areCurrent {
             let pool = AddressPool(of: bridge, in: edit.topology, except: port.path)
             let former = formerAddresses[port.path, default: []].filter { own in
                 pool.isFree(own.address)

@@ -30,6 +30,7 @@ extension Topology {
             for host in Set(router.publications.flatMap(\.hosts)) where !hosts.isEmpty && hosts[host] == nil {
                 found.append("\(router.path): publishes on \(host), which is not a known host")
             }
+            found += unusableProviderRanges(of: router)
         }
         found += leaseConflicts(on: bridges.values.filter { tenants.contains($0.path.tenant) }).map {
             "\($0.cause); \($0.remedy)"
@@ -43,6 +44,19 @@ extension Topology {
             }
         }
         return found.sorted().prefix(10).map { "warning: \($0)" }
+    }
+
+    private func unusableProviderRanges(of router: Router) -> [String] {
+        router.providerRanges.compactMap { range in
+            let start = "\(router.path): provider address \(range.network)"
+            if !hosts.isEmpty, !forwards(range.host) {
+                return "\(start) is at \(range.host), which is not a known host with tunnels"
+            }
+            let overrides = router.routes.contains { route in
+                route.destination == .all(range.network.family) && route.source?.overlaps(range.network) != false
+            }
+            return overrides ? "\(start) needs host egress, which the router's default route overrides" : nil
+        }
     }
 
     private func strayAddresses(on bridge: Bridge) -> [String] {

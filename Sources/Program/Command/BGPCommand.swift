@@ -59,14 +59,14 @@ struct BGPCommand: AsyncParsableCommand {
             }
         }
 
-        /// A session carries only the address family of its peer's address.
+        /// Without `bothFamilies`, a session carries only the address family of its peer's address.
         private func missingFamily(_ uplink: UplinkAnswer) -> String? {
             let carried = Set(uplink.peers.map { $0.address.contains(":") })
-            guard !carried.isEmpty,
+            guard !carried.isEmpty, !uplink.peers.contains(where: { $0.bothFamilies == true }),
                 let stranded = uplink.announced.first(where: { !carried.contains($0.contains(":")) })
             else { return nil }
             let family = stranded.contains(":") ? "IPv6" : "IPv4"
-            return "no peer gets the \(family) prefixes, because each session carries one family: add an \(family) peer"
+            return "no peer gets the \(family) prefixes: add an \(family) peer, or set bothFamilies on a peer"
         }
 
         private func age(_ since: UInt64?) -> String {

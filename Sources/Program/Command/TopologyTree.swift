@@ -19,6 +19,7 @@ func tree(_ topology: Topology) -> [String] {
             for port in topology.ports(of: path) { lines.append("    " + line(port)) }
             for route in router.routes { lines.append("    route \(route)") }
             for publication in router.publications { lines.append("    publish \(publication.summary)") }
+            for range in router.providerRanges { lines.append("    provider address \(range.summary)") }
             for vip in topology.vips.of(path) {
                 let addresses = vip.addresses.map(\.description).joined(separator: ", ")
                 lines.append(

@@ -12,6 +12,9 @@ package struct EgressID: Sendable, Hashable {
     package static let all = (1...255).map { EgressID(value: $0) }
     package static let zones: ClosedRange<UInt16> = 0x5e01...0x5eff
 
+    /// For frames with provider addresses that br_netfilter tracks on Linux bridges.
+    package static let bridgedZone = zones.lowerBound - 1
+
     package var interface: String { "\(Self.prefix)\(value)" }
     package var mark: UInt32 { HostMark.base + UInt32(value) }
     package var zone: UInt16 { Self.zones.lowerBound - 1 + UInt16(value) }

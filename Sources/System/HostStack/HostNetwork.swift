@@ -40,6 +40,10 @@ package struct HostNetwork: Sendable, Equatable {
     package var forwards: [PortForward] = []
     /// The same for VIP objects, which may be tens of thousands.
     package var vips: [VIPFrontend: VIPTarget] = [:]
+    /// Provider addresses, which pass untranslated, and their links.
+    package var routed: [Prefix: EgressID] = [:]
+    /// The overlay's MACs on shared Linux bridges, by interface index.
+    package var localMACs: [Int32: Set<MACAddress>] = [:]
     /// The families that the host has to forward.
     package var forwarding: Set<AddressFamily> = []
     /// NICs that receive frames for any MAC.

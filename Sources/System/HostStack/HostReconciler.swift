@@ -130,17 +130,19 @@ package struct HostReconciler: Sendable {
     private mutating func forgetConnections(ofNew pairs: [HostNetwork.Pair], _ state: HostState) {
         let egresses = pairs.compactMap { EgressID(interface: $0.name) }
         guard let installed,
-            installed.forwards != tracked?.forwards || installed.vips != tracked?.vips || !egresses.isEmpty,
+            installed.forwards != tracked?.forwards || installed.vips != tracked?.vips
+                || installed.routed != tracked?.routed || !egresses.isEmpty,
             installed != HostNetwork() || tracked != nil
         else {
             return
         }
         let own = Set(state.addresses.values.joined().map(\.address))
+        let revoked = (tracked?.routed ?? [:]).filter { installed.routed[$0.key] != $0.value }
         tracked = installed
         DroppedErrors.attempt("clients of a published port may not reach its new workload") {
             try TrackedConnection.forget { connection in
                 egresses.contains { $0.zone == connection.original.zone || $0.mark == connection.mark & HostMark.mask }
-                    || connection.contradicts(installed, hostAddresses: own)
+                    || connection.contradicts(installed, hostAddresses: own) || connection.isOutbound(from: revoked)
             }
         }
     }

@@ -4,11 +4,12 @@ import Linux
 import Netlink
 import Wire
 
-/// Settings of the whole host that the node turns on: forwarding, and promiscuous NICs. A file notes which were off before.
+/// Settings of the whole host that the node turns on: forwarding, promiscuous NICs and FDB entries. A file notes which
+/// were off before.
 struct HostSettings {
     /// Must end with a boot, as the settings do.
     private let file: String
-    /// Names of sysctls and of NICs.
+    /// Names of sysctls and of NICs, and `fdb INDEX MAC`.
     private var turnedOn: Set<String>
 
     init(file: String) {
@@ -80,6 +81,25 @@ struct HostSettings {
             guard isWanted ? !link.has(.promiscuous) : turnedOn.contains(link.name) else { continue }
             try route.setFlag(RouteNetlink.Link.Flag.promiscuous.rawValue, isWanted, of: link.name)
             if isWanted { turnedOn.insert(link.name) } else { turnedOn.remove(link.name) }
+        }
+        try writeLocalMACs(network.localMACs, route)
+    }
+
+    private mutating func writeLocalMACs(_ wanted: [Int32: Set<MACAddress>], _ route: RouteNetlink) throws {
+        var missing = wanted
+        for note in turnedOn where note.hasPrefix("fdb ") {
+            let words = note.split(separator: " ")
+            guard words.count == 3, let bridge = Int32(words[1]), let mac = MACAddress(String(words[2])),
+                missing[bridge]?.remove(mac) == nil
+            else { continue }
+            try route.setLocalEntry(mac, isPresent: false, onBridge: bridge)
+            turnedOn.remove(note)
+        }
+        for (bridge, macs) in missing {
+            for mac in macs {
+                try route.setLocalEntry(mac, isPresent: true, onBridge: bridge)
+                turnedOn.insert("fdb \(bridge) \(mac)")
+            }
         }
     }
 

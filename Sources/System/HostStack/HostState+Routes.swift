@@ -19,6 +19,7 @@ extension HostState {
 
     /// - Parameter defaults: the default routes of the main table.
     mutating func findExits(_ route: RouteNetlink, defaults: [RouteNetlink.Egress]) {
+        gateways = Set(defaults.flatMap(\.gateways))
         for found in defaults {
             lanExits[found.family, default: []].formUnion(
                 addExits(found).filter { $0.kind != "tun" && !$0.has(.pointToPoint) && !$0.has(.noARP) }.map(\.name))

@@ -29,6 +29,8 @@ package struct HostState: Sendable, Equatable {
     package var exits: [AddressFamily: Set<String>] = [:]
     /// Those of them whose private networks workloads reach too: they have such a default route, and are no VPN.
     package var lanExits: [AddressFamily: Set<String>] = [:]
+    /// The next hops of the main table's default routes.
+    package var gateways: Set<IPAddress> = []
     /// The host's usual path of each family, and that of each address with a routing rule of its own.
     package var internetPaths: [InternetPath] = []
     /// Without the node's own.

@@ -91,6 +91,7 @@ extension TrackedConnection {
     /// Whether a new connection with the same headers would go elsewhere. A steady sender would keep the old entry for ever.
     package func contradicts(_ network: HostNetwork, hostAddresses: Set<IPAddress>) -> Bool {
         let isOurs = HostMark.isPublished(mark)
+        if hasLostSourcePort(network, hostAddresses: hostAddresses) { return true }
         // A TCP connection with the host itself ends by itself.
         guard isOurs || original.ipProtocol != IPProtocol.tcp else { return false }
         let forward = original.destination.flatMap {
@@ -98,7 +99,13 @@ extension TrackedConnection {
                 to: $0, isOwn: isOurs || hostAddresses.contains($0), ipProtocol: original.ipProtocol,
                 port: original.destinationPort)
         }
-        guard let forward else { return isOurs }
+        guard let forward else {
+            let isRouted = network.routed.contains { range, link in
+                link.mark == mark & HostMark.mask && reply.source == original.destination
+                    && original.destination.map(range.contains) == true
+            }
+            return isOurs && !isRouted
+        }
         if let address = original.destination, reply.source == address, mark & HostMark.mask == forward.mark,
             network.vips[VIPFrontend(address, ipProtocol: original.ipProtocol, port: original.destinationPort)]?
                 .isAnnounced == true
@@ -109,5 +116,22 @@ extension TrackedConnection {
         let (actual, asked) = ((reply.source, reply.sourcePort), original.destinationPort)
         return mark & HostMark.mask != forward.mark
             || actual != (forward.entry, asked) && actual != (forward.target, forward.targetPort(of: asked))
+    }
+
+    /// Whether a workload's UDP session leaves from a port that is now published for another workload.
+    private func hasLostSourcePort(_ network: HostNetwork, hostAddresses: Set<IPAddress>) -> Bool {
+        guard original.ipProtocol == IPProtocol.udp, EgressID.zones.contains(original.zone),
+            let address = reply.destination, hostAddresses.contains(address),
+            let forward = network.forwards.first(where: {
+                $0.takes(address, ipProtocol: IPProtocol.udp, port: reply.destinationPort)
+            })
+        else { return false }
+        return EgressID(interface: forward.link)?.zone != original.zone
+            || original.source != forward.target && original.source != forward.entry
+    }
+
+    /// Whether a workload has opened the connection from one of some provider addresses.
+    func isOutbound(from ranges: [Prefix: EgressID]) -> Bool {
+        ranges.contains { range, link in link.zone == original.zone && original.source.map(range.contains) == true }
     }
 }

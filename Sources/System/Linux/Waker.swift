@@ -13,6 +13,11 @@ package final class Waker: Sendable {
     /// Ends the current wait. If there is none, the next one ends at once.
     package func wake() { cl_eventfd_signal(event.number) }
 
+    /// For a thread that polls several descriptors itself. It calls ``drain()`` before it does the work that it was woken for.
+    package var descriptor: Int32 { event.number }
+
+    package func drain() { cl_eventfd_drain(event.number) }
+
     /// Waits like ``wait(until:)``, or until a descriptor is readable.
     package func wait(until due: UInt64, or descriptor: Int32) {
         let now = monotonicNanoseconds()

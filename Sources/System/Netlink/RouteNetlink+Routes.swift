@@ -12,6 +12,7 @@ extension RouteNetlink {
         package var origin: UInt8
         /// Indexes of the links of all next hops.
         package var links: [Int32]
+        package var gateways: [IPAddress] = []
         package var metric: UInt32 = 0
         package var prefixLength = 0
 
@@ -161,7 +162,12 @@ extension RouteNetlink {
         reader.forEachAttribute(from: MemoryLayout<rtmsg>.size) { type, value in
             if type == 4, let index = value.number(Int32.self) { egress.links.append(index) }  // RTA_OIF
             if type == 6 { egress.metric = value.number() ?? 0 }  // RTA_PRIORITY
-            if type == 9 { egress.links += RouteMonitor.Hop.list(value, family).map(\.interface) }  // RTA_MULTIPATH
+            if type == 5, let gateway = IPAddress(bytes: value, family) { egress.gateways = [gateway] }  // RTA_GATEWAY
+            if type == 9 {  // RTA_MULTIPATH
+                let hops = RouteMonitor.Hop.list(value, family)
+                egress.links += hops.map(\.interface)
+                egress.gateways = hops.map(\.gateway)
+            }
         }
         return egress
     }

@@ -346,7 +346,8 @@ tenants:
         links: [{ bridge: web }]
         near: true
         outside: hosts
-        hostBgp: { as: 65001, peers: [{ address: 192.0.2.254, as: 65000 }] }
+        hostBgp: { as: 65001, peers: [{ address: 192.0.2.254, as: 65000, bothFamilies: true }] }
+        providerAddresses: [{ network: 198.51.100.64/28, host: h1 }]
         reach:
           - 10.20.0.0/24
           - { to: 192.0.2.11, protocol: tcp, port: [22, 80-89] }

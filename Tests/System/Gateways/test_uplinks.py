@@ -8,12 +8,12 @@ from itertools import product
 
 import pytest
 from cluster import SLOWNESS
-from harness.lan import socket_at
+from harness.lan import FAR, ask, sh, socket_at
 from harness.server_pool import FAMILIES, PORT, exchange
-from harness.shop import TCP, UDP
+from harness.shop import TCP, UDP, VM, subnets
 from harness.uplink_site import FLOATING, UPLINKS, VIP, UplinkSite
 from harness.waiting import wait_until
-from pytest import mark
+from pytest import mark, param
 
 pytestmark = mark.cluster
 KINDS = [(family, protocol) for family in FAMILIES for protocol in (TCP, UDP) for _ in range(3)]
@@ -158,3 +158,31 @@ def test_bgp_status_names_a_family_without_a_peer(lan):
 
     assert "add an IPv4 peer" in status_with("2001:db8:64::1")
     assert "why:" not in status_with("2001:db8:64::1", "100.64.1.1")
+
+
+@mark.needs("bird")
+@mark.parametrize(("daemon", "session", "has_ipv4"), [
+    ("bird", 6, True),
+    param("bird", 4, True, marks=mark.long), param("bird", 6, False, marks=mark.long),
+    param("frr", 6, True, marks=mark.long), param("frr", 4, True, marks=mark.long),
+])
+def test_one_session_carries_both_families(lan, work, daemon, session, has_ipv4):
+    lan.build(1)
+    lan.places["n1"].cable("eth1", lan.router, "up1")
+    own, upstream = {4: "100.64.1.2", 6: "2001:db8:64::2"}, {4: "100.64.1.1", 6: "2001:db8:64::1"}
+    sh(lan.router, f"ip link set up1 up; ip address add {upstream[6]}/64 dev up1 nodad" + f"; ip address add {upstream[4]}/30 dev up1" * has_ipv4)
+    policy = "import all; export where source = RTS_STATIC;"
+    (work / "upstream.conf").write_text(f"""router id 192.0.2.254; protocol device {{}}
+        protocol static {{ ipv4; route 0.0.0.0/0 blackhole; }}; protocol static {{ ipv6; route ::/0 blackhole; }}
+        protocol kernel {{ ipv4 {{ export where source = RTS_BGP; }}; }}; protocol kernel {{ ipv6 {{ export where source = RTS_BGP; }}; }}
+        protocol bgp {{ local as 65100; neighbor {own[session]} as 65001; connect retry time 1; error wait time 1, 2;
+            ipv4 {{ {policy} extended next hop {"off" if has_ipv4 else "on"}; }}; ipv6 {{ {policy} }}; }}""")
+    lan.router.run("bird", "-c", work / "upstream.conf", "-s", work / "upstream.sock")
+    vm = VM(lan, "vm", "n1", 1, 11)
+    uplink = {"host": "n1", "interface": "eth1", "daemon": daemon, "address": [f"{own[6]}/64", *[f"{own[4]}/30"] * has_ipv4],
+              "peers": [{"address": upstream[session], "as": 65100, "bothFamilies": True, "bfd": False}]}
+    router = {"links": ["b1"], "ports": {"up": uplink}, "bgp": {"as": 65001, "announce": subnets(1)}}
+    lan.apply({"tenants": {"shop": {"bridges": {"b1": {"subnet": subnets(1), "ports": {"vm": vm.port}}}, "routers": {"gw": router}}}})
+    for family in FAR:
+        wait_until(lambda family=family: ask(lan.far, vm.addresses[family], 8080) == f"vm {FAR[family]}", f"IPv{family} routes", 40)
+    assert "why:" not in lan.ask("n1", "bgp", "status")

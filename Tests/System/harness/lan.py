@@ -93,7 +93,7 @@ def answers(expected, *arguments, **options):
 
 
 class LAN(hosts.Hosts):
-    def build(self, count, far_serves=True):
+    def build(self, count, far_serves=True, mtu=1500):
         self.hosts = []
         for number in range(1, count + 1):
             self.place(f"n{number}")
@@ -111,6 +111,9 @@ class LAN(hosts.Hosts):
             ip address add {METADATA} dev lo; sysctl -q net.ipv4.ip_forward=1 net.ipv6.conf.all.forwarding=1""")
         sh(self.far, f"""ip link set eth0 up; ip address add {FAR[4]}/24 dev eth0; ip address add {FAR[6]}/64 dev eth0 nodad
             ip route add default via 198.51.100.1; ip route add default via 2001:db8:100::1""")
+        for name in self.places.keys() - {"far"} if mtu != 1500 else ():
+            sh(self.places[name], f"ip link set eth0 mtu {mtu}")
+            subprocess.run(["ip", "link", "set", f"to-{name}", "mtu", str(mtu)], check=True)
         for kind in (socket.SOCK_STREAM, socket.SOCK_DGRAM) if far_serves else ():
             serve(self.far, "far", 80, kind)
         serve(self.router, "router", 80)
@@ -118,6 +121,16 @@ class LAN(hosts.Hosts):
         wait_until(self.leader, "a leader", 20)
         for number in range(2, count + 1):
             self.join(f"n{number}", "n1")
+
+    def mount_for_nodes(self, directory, target):
+        """Nodes that start from now on see a directory of the test at a system path."""
+        wrapper = f"{self.directory}/with-{os.path.basename(target)}"
+        with open(wrapper, "w") as file:
+            file.write(f"""#!/bin/sh
+                [ "$1" = node ] || exec {self.binary} "$@"
+                exec unshare --mount sh -ec 'mount --bind {directory} {target}; exec {self.binary} "$@"' - "$@"\n""")
+        os.chmod(wrapper, 0o755)
+        self.binary = wrapper
 
     def apply(self, manifest):
         with open(f"{self.directory}/net.yaml", "w") as file:

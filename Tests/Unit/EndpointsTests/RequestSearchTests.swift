@@ -189,6 +189,7 @@ private struct Oracle {
             if let router = object?.as(Router.self), router.outside != .none {
                 guard let given = scene[key]?.as(Router.self), given.outside == router.outside,
                     router.reach.allSatisfy(given.reach.contains),
+                    router.providerRanges.allSatisfy(given.providerRanges.contains),
                     router.publications.allSatisfy(given.publications.contains)
                 else { return "\(key) has more of the hosts than the operator gave it" }
             }

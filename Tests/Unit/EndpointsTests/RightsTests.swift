@@ -82,6 +82,7 @@ import Topology
         ("routers/acme/gw", #"{"outside": "hosts"}"#, false),
         ("routers/acme/way", #"{"reach": [{"to": "0.0.0.0/0"}]}"#, false),
         ("routers/acme/way", #"{"publish": [{"port": "22", "to": "web/vm1"}]}"#, false),
+        ("routers/acme/way", #"{"providerAddresses": [{"network": "198.51.100.0/28", "host": "h1"}]}"#, false),
         ("routers/acme/way", #"{"outside": "none", "reach": null, "publish": null}"#, true),
         ("ports/acme/web/spare", #"{"card": "eth0"}"#, false),
         ("ports/acme/web/vm2", #"{"container": "other"}"#, false),

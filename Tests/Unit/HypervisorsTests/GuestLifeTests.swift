@@ -44,6 +44,14 @@ private struct HypervisorRack {
         return port(of: guests[0])?.addresses.map(\.description) ?? []
     }
 
+    /// As if the bridge had got these settings under version 0.6, whose node didn't follow them.
+    mutating func upgrade(withBridge settings: String) throws {
+        let text = "tenants: { t: { bridges: { lan: { \(settings), hostBridge: vmbr10 } } } }"
+        let path = DevicePath(tenant: "t", name: "lan")
+        topology.bridges[path] = try ManifestReader.read(text, file: "").topology.bridges[path]
+        planners[0] = GuestPorts(host: "h0", stored: topology)
+    }
+
     func port(of guest: Guest) -> Port? { topology.ports.values.first { $0.guest?.id == "\(guest.id)" } }
 
     mutating func plug(_ guest: Int, on host: Int) {
@@ -114,6 +122,17 @@ private struct HypervisorRack {
         let moved = try rack.changeBridge("subnet: 10.0.9.0/24")
         #expect(moved.count == 1 && moved[0].hasPrefix("10.0.9."))
         #expect(try rack.changeBridge("subnet: 10.0.0.0/24") == ipv4)
+    }
+
+    @Test func `an upgrade alone gives a running guest no new address`() throws {
+        var rack = try HypervisorRack()
+        rack.guests = [.init(id: 0, name: "web", home: 0)]
+        rack.plug(0, on: 0)
+        let ipv4 = try rack.changeBridge("subnet: 10.0.0.0/28")
+        let both = "subnet: [10.0.0.0/28, 'fd00:1::/64']"
+        try rack.upgrade(withBridge: both)
+        #expect(try rack.changeBridge(both) == ipv4)
+        #expect(try rack.changeBridge(both + ", ra: true").count == 2)
     }
 
     @Test func `a running guest keeps a declared address whose subnet is gone`() throws {

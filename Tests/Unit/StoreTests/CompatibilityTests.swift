@@ -292,12 +292,22 @@ import Wire
         upgrade(to: 15).map { Transaction(time: 2600, operations: $0) }
     }
 
-    /// Pool members that hosts and availability zones prefer.
+    /// Pool members that hosts and availability zones prefer, provider addresses, and a BGP session for both families.
     private static var commandsOfFormat16: [Transaction] {
         var pool = Pool(path: DevicePath(tenant: "hinted", name: "web"))
         (pool.hostZones, pool.members) = (["n1": "west"], [.blank])
         (pool.members[0].alias, pool.members[0].forHosts, pool.members[0].forZones) = ("web", ["n1"], ["west"])
-        return (upgrade(to: 16) + [[.put(TopologyObject(pool))]]).map { Transaction(time: 2700, operations: $0) }
+        var router = Router(path: DevicePath(tenant: "hinted", name: "gw"))
+        (router.outside, router.providerRanges, router.hostBGP) = (.hosts, [.blank], .blank)
+        let address = IPAddress(IPv4Address(bits: 0xcb00_7100))
+        (router.providerRanges[0].network, router.providerRanges[0].host) = (Prefix(address, length: 28), "n1")
+        var peer = BGPPeer(address.advanced(by: 254), system: 65_000)
+        peer.hasBothFamilies = true
+        router.hostBGP?.system = 65_001
+        router.hostBGP?.peers = [peer]
+        return (upgrade(to: 16) + [[.put(TopologyObject(pool))], [.put(TopologyObject(router))]]).map {
+            Transaction(time: 2700, operations: $0)
+        }
     }
 
     private static func upgrade(to format: UInt8) -> [[Transaction.Operation]] {

@@ -18,7 +18,10 @@ struct Tracer {
 
     func trace(port portText: String, packet packetText: String) throws(APIError) -> TraceAnswer {
         let topology = agent.topology
-        if portText == Self.outside { return try traceInbound(packetText) }
+        if portText == Self.outside {
+            if let answer = traceExit(packetText) { return answer }
+            return try traceInbound(packetText)
+        }
         guard let path = PortPath(portText), let port = topology.ports[path] else {
             throw .unanswerable("\(portText): no such port; selvage topology lists them")
         }
@@ -183,7 +186,10 @@ struct Tracer {
     private func answer(_ verdict: Verdict, _ frame: [UInt8], _ path: PortPath, _ topology: Topology) -> TraceAnswer {
         var layout = PacketLayout()
         let key = frame.withUnsafeBytes { FlowKey(parsing: $0.bytes, layout: &layout) }
-        let (onHost, onward) = followOutside(verdict, frame) ?? (nil, nil)
+        let exit = hostExit(verdict, frame)
+        let isLocalExit = exit?.port.outsideHost == agent.host
+        let followed = exit.flatMap { isLocalExit ? followOutside($0.frame, from: $0.port.device) : nil }
+        let (onHost, onward) = (followed?.step, followed?.onward)
         let outcome: TraceVerdict
         if let onHost, onHost.isDropped {
             outcome = .dropped(reason: onHost.text, notifiesSender: false)
@@ -224,20 +230,44 @@ struct Tracer {
             match: verdict.mask.describe(key).map { [$0.field, $0.value] }, flow: flow,
             egress: egress(verdict), detours: detours(verdict, frame), denial: TraceDenial(verdict, in: topology))
         answer.onward = onward
+        if let exit, !isLocalExit, let host = exit.port.outsideHost {
+            answer.exit = .init(host: host, packet: "leaving \(exit.port.device) \(hexadecimal(exit.frame))")
+        }
         return answer
     }
 
-    /// `nil` unless the packet leaves by a router's way out on this host.
-    private func followOutside(_ verdict: Verdict, _ frame: [UInt8]) -> (step: OutboundStep?, onward: String?)? {
-        let exits = Set(verdict.trace.filter { $0.stage == "out" }.map(\.object))
-        let router = agent.topology.outsideRouters.first {
-            exits.contains("\(PortPath(outsideOf: $0.path, on: agent.host))")
+    /// The packet as a router sends it to a host's own network, if that is this host or one of the router's exits.
+    private func hostExit(_ verdict: Verdict, _ frame: [UInt8]) -> (port: PortPath, frame: [UInt8])? {
+        let names = Set(verdict.trace.filter { $0.stage == "out" }.map(\.object))
+        let ports = agent.topology.outsideRouters.flatMap { router in
+            ([agent.host] + router.hostExits.map(\.host)).map { PortPath(outsideOf: router.path, on: $0) }
         }
-        guard let router, let output = verdict.outputs.last else { return nil }
+        guard let port = ports.first(where: { names.contains("\($0)") }), let output = verdict.outputs.last else {
+            return nil
+        }
+        return (port, verdict.frame(frame, leavingAs: output.header))
+    }
+
+    /// This host's part in a trace that began on another. `nil` unless the text is from a ``TraceAnswer/exit``.
+    private func traceExit(_ text: String) -> TraceAnswer? {
+        let words = text.split(separator: " ", maxSplits: 2)
+        guard words.count == 3, words[0] == "leaving", let router = DevicePath(String(words[1])),
+            let frame = Tracer.bytes(words[2])
+        else { return nil }
+        let (step, onward) = followOutside(frame, from: router)
+        let verdict: TraceVerdict =
+            step.isDropped ? .dropped(reason: step.text, notifiesSender: false) : .forwarded(copies: 1)
+        var answer = TraceAnswer(
+            host: agent.host, revision: agent.topology.revision, steps: [TraceStep("host", agent.host, step.text)],
+            verdict: verdict.description, match: [], flow: "none", egress: [agent.host], detours: [])
+        answer.onward = onward
+        return answer
+    }
+
+    private func followOutside(_ frame: [UInt8], from router: DevicePath) -> (step: OutboundStep, onward: String?) {
         var layout = PacketLayout()
-        let sent = verdict.frame(frame, leavingAs: output.header)
-        let key = sent.withUnsafeBytes { FlowKey(parsing: $0.bytes, layout: &layout) }
-        let step = node.followOutside(key, from: router.path)
+        let key = frame.withUnsafeBytes { FlowKey(parsing: $0.bytes, layout: &layout) }
+        let step = node.followOutside(key, from: router)
         guard let source = step.source, [IPProtocol.tcp, IPProtocol.udp].contains(key.ipProtocol)
         else { return (step, nil) }
         let address = source.family == .ipv4 ? "\(key.ipDestination)" : "[\(key.ipDestination)]"

@@ -17,7 +17,8 @@ extension UplinkAnswer {
         return daemons.sorted { $0.key < $1.key }.map { port, daemon in
             let peers = daemon.peers.map { peer in
                 Peer(
-                    address: peer.address, system: peer.system, state: peer.state,
+                    address: peer.address, system: peer.system, bothFamilies: peer.hasBothFamilies ? true : nil,
+                    state: peer.state,
                     sinceMilliseconds: peer.since.map { UInt64(max(0, $0)) * 1000 }, received: peer.received,
                     accepted: peer.accepted, announced: peer.announced, liveness: peer.liveness, problem: peer.problem)
             }

@@ -418,12 +418,16 @@ extension Fabric {
         for request in requests {
             guard let host = peers.first(where: { $0.value == request.peer })?.key else { continue }
             let bound = topology.ports.bound(to: host).values.joined().compactMap { topology.ports[$0] }
-            let keys = Set(bound.filter { !$0.path.isOutside }.map(\.tunnelKey))
-            // Only its own host has connections to a router's outside port.
+            // Only its own host has connections to a router's outside port, unless that host has provider addresses.
+            let keys = Set(
+                bound.filter { port in
+                    !port.path.isOutside
+                        || topology.routers[port.path.device]?.providerRanges.contains { $0.host == host } == true
+                }.map(\.tunnelKey))
             let isOutside = topology.outsideRouters.contains { $0.outsideKey == request.port }
             guard request.port == 0 || keys.contains(request.port) || isOutside else { continue }
             ready.append(request)
-            ports.formUnion(request.port == 0 ? keys : isOutside ? [] : [request.port])
+            ports.formUnion(request.port == 0 ? keys : keys.intersection([request.port]))
         }
         return (ready, ports)
     }

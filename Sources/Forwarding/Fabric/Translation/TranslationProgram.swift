@@ -33,6 +33,7 @@ package struct TranslationView {
     package var vipEntryNumber: UInt16
     /// See ``Translation/nodeAddresses``; `nil`: none.
     package var nodeAddresses: AddressGroupView?
+    package var forwarded: ForwardedPorts
     package var frontends = EndpointIndex.empty.view
     /// Whether the router has VIP objects. ``redirected`` and ``internalAddresses`` lack their servers.
     package var hasVIPObjects = false
@@ -84,6 +85,8 @@ final class TranslationProgram: @unchecked Sendable {  // written in `init` only
         var name: String
         var addresses: [InterfaceAddress]
         var isUplink = false
+        /// Whether it leads to this host's own network stack.
+        var isLocalOutside = false
     }
 
     let view: UnsafePointer<TranslationView>
@@ -159,14 +162,8 @@ final class TranslationProgram: @unchecked Sendable {  // written in `init` only
                 returns.insert(Prefix(address.address, length: address.address.family.width))
             }
         }
-        let floating = translation.floating.map { entry in
-            let port = ports.first { port in
-                entry.port.map { $0 == port.name } ?? port.addresses.contains { $0.network.contains(entry.address) }
-            }
-            let width = entry.address.family.width
-            returns.insert(Prefix(entry.address, length: width))
-            return FloatingRecord(address: entry.address, target: entry.target, port: port?.index ?? -1)
-        }
+        let floating = translation.floating.map { FloatingRecord($0, of: router, ports) }
+        returns.formUnion(floating.map { Prefix($0.address) })
         destinationList = ChainProgram(
             ChainSource(router.path, destinationLines, group: group), tag: .router(router.path), kind: .translation)
         sourceList = ChainProgram(
@@ -180,7 +177,15 @@ final class TranslationProgram: @unchecked Sendable {  // written in `init` only
         servers = ServerTable(
             .router(router.path), sorted: entries.sorted(), floating: floating.map { Prefix($0.target) })
         self.poolUses = poolUses
-        let byTarget = floating.onAllUplinks(ports.filter(\.isUplink))
+        // A provider's address is applied at this host's port, and then leads the packet to its own host.
+        let local = ports.first(where: \.isLocalOutside)?.index
+        let atLocalPort = zip(translation.floating, floating).compactMap { entry, record -> FloatingRecord? in
+            guard let local, record.port >= 0, record.port != local, entry.port == nil,
+                router.providerRange(containing: entry.address) != nil
+            else { return nil }
+            return FloatingRecord(address: record.address, target: record.target, port: local)
+        }
+        let byTarget = (floating + atLocalPort).onAllUplinks(ports.filter(\.isUplink))
         let arena = Arena()
         let made = TranslationView(
             destinationChain: chains.destination, sourceChain: chains.source, targets: arena.keep(targets),
@@ -191,10 +196,22 @@ final class TranslationProgram: @unchecked Sendable {  // written in `init` only
             serverPorts: servers.ports, targetPorts: servers.targetPorts,
             publishes: publishes, router: .router(router.path),
             vipEntryNumber: translation.vipEntries.first.map(Transit.number) ?? 0,
-            nodeAddresses: translation.nodeAddresses.isEmpty ? nil : programs[2].view)
+            nodeAddresses: translation.nodeAddresses.isEmpty ? nil : programs[2].view,
+            forwarded: ForwardedPorts(translation, in: arena))
         view = viewArena.keep([made.adding(self.vips)])
         sets = programs
         self.arena = arena
+    }
+}
+
+extension FloatingRecord {
+    fileprivate init(_ entry: FloatingAddress, of router: Router, _ ports: [TranslationProgram.RouterPort]) {
+        let provider = router.providerRange(containing: entry.address)
+        let name = entry.port ?? provider.map { PortPath(outsideOf: router.path, on: $0.host).name }
+        let port = ports.first { port in
+            name.map { $0 == port.name } ?? port.addresses.contains { $0.network.contains(entry.address) }
+        }
+        self.init(address: entry.address, target: entry.target, port: port?.index ?? -1)
     }
 }
 

@@ -3,7 +3,7 @@ import Topology
 import Wire
 
 /// Request for an external address and port of a new connection.
-package struct SourceRequest: Sendable {
+package struct SourceRequest: @unchecked Sendable {  // `reserved` is constant
     package var zone: Tag
     /// Tuple of the packet, its destination translated already.
     package var tuple: ConnectionTuple
@@ -12,6 +12,8 @@ package struct SourceRequest: Sendable {
     package var count: Int
     /// Ports that the source may become.
     package var ports: PortRange
+    /// Sorted ports that are forwarded to workloads, and so only a last resort. Valid as long as the fabric that owns them.
+    package var reserved = UnsafeBufferPointer<PortRange>(start: nil, count: 0)
 
     /// Ports to try before giving up.
     static let probes = 128
@@ -27,6 +29,11 @@ package struct SourceRequest: Sendable {
     }
 
     func address(_ index: Int) -> IPAddress { first.advanced(by: index) }
+
+    func isReserved(_ port: UInt16) -> Bool {
+        let index = reserved.indices.partitionPoint { reserved[$0].last < port }
+        return index < reserved.count && reserved[index].contains(port)
+    }
 }
 
 /// Result of a request for an external address and port.
@@ -118,8 +125,10 @@ extension TranslationTable {
             return ports.want(pool, 1, of: usable) ? .pending : .exhausted
         }
         let own = request.tuple.sourcePort
-        var shared: UInt16?
-        if request.ports.contains(own), ports.holds(pool, own), isFree(reply, zone: request.zone) {
+        var (shared, reserved): (UInt16?, UInt16?)
+        if request.ports.contains(own), ports.holds(pool, own), !request.isReserved(own),
+            isFree(reply, zone: request.zone)
+        {
             if mappings.isUnused(address, own, request.tuple.ipProtocol, zone: request.zone) { return .found(own) }
             shared = own
         }
@@ -131,6 +140,10 @@ extension TranslationTable {
             guard let port = UInt16(exactly: port), request.ports.contains(port) else { continue }
             reply.destinationPort = port
             guard isFree(reply, zone: request.zone) else { continue }
+            if request.isReserved(port) {
+                reserved = port
+                continue
+            }
             // Another source has this port toward other remote ends. It is free here, but may be taken toward the next destination.
             if step < SourceRequest.unsharedProbes,
                 !mappings.isUnused(address, port, request.tuple.ipProtocol, zone: request.zone)
@@ -143,6 +156,7 @@ extension TranslationTable {
             return .found(shared ?? port)
         }
         if let shared { return .found(shared) }
-        return ports.want(pool, blocks.count, of: usable) ? .pending : .exhausted
+        let isPending = ports.want(pool, blocks.count, of: usable)
+        return reserved.map { .found($0) } ?? (isPending ? .pending : .exhausted)
     }
 }

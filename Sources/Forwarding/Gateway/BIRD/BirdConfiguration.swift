@@ -28,7 +28,7 @@ struct BirdConfiguration {
             BirdPeers(
                 peers: plan.uplink.peers, system: plan.speaker?.system, announced: "source = RTS_INHERIT",
                 localEnd: { .init(address: plan.own(toward: $0), interface: DaemonNamespace.interfaceName) },
-                singlePeerFamilies: plan.singlePeerFamilies
+                singlePeerFamilies: plan.singlePeerFamilies, lacksIPv4Address: plan.lacksIPv4Address
             ).lines
         return BirdText.file(
             for: "uplink \(plan.path)", log: "stderr", identifier: plan.identifier, lines, snippet: snippet)

@@ -16,6 +16,8 @@ struct BirdPeers {
     /// Whether another BGP daemon runs in the same namespace, as for EVPN. Each then listens only at its own addresses.
     var isAmongOthers = false
     var imports = true
+    /// Whether IPv4 routes have IPv6 next hops (RFC 8950), because the interface has no IPv4 address.
+    var lacksIPv4Address = false
     var restartSeconds = Routing.restartSeconds
 
     /// Local end of a session.
@@ -51,14 +53,15 @@ struct BirdPeers {
     }
 
     private func peer(_ peer: BGPPeer, _ local: LocalEnd, _ system: UInt32) -> [String] {
-        let (family, name) = (peer.address.family, daemonName(of: peer))
+        let name = daemonName(of: peer)
         let scope = peer.address.v6?.isLinkLocal == true ? "%'\(local.interface)'" : ""
         // BFD also fails when only the peer's daemon restarts, while the peer may still forward. With another route, that doesn't
         // matter. Without one, keep the routes for the peer's restart time.
-        let bfd = peer.restartsGracefully && singlePeerFamilies.contains(family) ? "bfd graceful" : "bfd on"
+        let bfd =
+            peer.restartsGracefully && !singlePeerFamilies.isDisjoint(with: peer.families) ? "bfd graceful" : "bfd on"
         let restart = peer.restartsGracefully ? "on; graceful restart time \(restartSeconds)" : "off"
         let limit = peer.limit.map { " receive limit \($0) action disable;" } ?? ""
-        let session: [String?] = [
+        var session: [String?] = [
             "local\(local.address.map { " \($0)" } ?? "") as \(system)",
             isAmongOthers && local.address != nil ? "strict bind yes" : nil,
             "neighbor \(peer.address)\(scope) as \(peer.system)", peer.isFar ? "multihop" : "direct",
@@ -67,15 +70,21 @@ struct BirdPeers {
             "connect delay time 1; connect retry time 5; error wait time 1, 30; error forget time 60",
             peer.liveness != nil && !peer.isFar ? bfd : nil,
             "graceful restart \(restart)", "long lived graceful restart off",
-            "\(family.keyword) { import filter \(name)_in; export filter \(name)_out; import keep filtered \(imports ? "yes" : "no"); next hop self;\(limit) }",
         ]
-        return BirdText.filter("\(name)_in", imports ? incoming(peer) : ["reject"])
-            + BirdText.filter("\(name)_out", outgoing(peer, system))
-            + BirdText.block("protocol bgp \(name)", session)
+        var filters: [String] = []
+        for family in peer.families {
+            let filter = daemonName(of: peer, family)
+            filters += BirdText.filter("\(filter)_in", imports ? incoming(peer, family) : ["reject"])
+            filters += BirdText.filter("\(filter)_out", outgoing(peer, family, system))
+            let nextHop = "next hop self;" + (family == .ipv4 && lacksIPv4Address ? " extended next hop on;" : "")
+            session.append(
+                "\(family.keyword) { import filter \(filter)_in; export filter \(filter)_out; "
+                    + "import keep filtered \(imports ? "yes" : "no"); \(nextHop)\(limit) }")
+        }
+        return filters + BirdText.block("protocol bgp \(name)", session)
     }
 
-    private func incoming(_ peer: BGPPeer) -> [String?] {
-        let family = peer.address.family
+    private func incoming(_ peer: BGPPeer, _ family: AddressFamily) -> [String?] {
         // Loopback, link-local and multicast prefixes concern a single host or link, so they are never accepted.
         let never =
             family == .ipv4
@@ -88,8 +97,8 @@ struct BirdPeers {
         ]
     }
 
-    private func outgoing(_ peer: BGPPeer, _ system: UInt32) -> [String?] {
-        var statements = ["if ! (\(announced)) then reject", Self.only(peer.told, peer.address.family)]
+    private func outgoing(_ peer: BGPPeer, _ family: AddressFamily, _ system: UInt32) -> [String?] {
+        var statements = ["if ! (\(announced)) then reject", Self.only(peer.told, family)]
         for _ in 0..<peer.prepend { statements.append("bgp_path.prepend(\(system))") }
         statements.append(peer.metric.map { "bgp_med = \($0)" })
         for community in peer.communities {

@@ -50,7 +50,7 @@ struct FRRConfiguration: Equatable {
         isWatching = plan.uplink.peers.contains { $0.frrBFD != nil }
         foundation += Self.foundation(plan, speaker)
         for peer in plan.uplink.peers {
-            policies.append(Self.policy(of: peer, speaker))
+            policies += peer.families.map { Self.policy(of: peer, $0, speaker) }
             peers.append(Self.session(with: peer, plan, speaker))
         }
     }
@@ -95,9 +95,8 @@ struct FRRConfiguration: Equatable {
         ] + router.lines
     }
 
-    private static func policy(of peer: BGPPeer, _ speaker: BGPSpeaker) -> Piece {
-        let name = daemonName(of: peer)
-        let family = peer.address.family
+    private static func policy(of peer: BGPPeer, _ family: AddressFamily, _ speaker: BGPSpeaker) -> Piece {
+        let name = daemonName(of: peer, family)
         let keyword = keyword(family)
         var lists: [String] = []
         var lines: [String] = []
@@ -157,7 +156,6 @@ struct FRRConfiguration: Equatable {
     }
 
     private static func session(with peer: BGPPeer, _ plan: UplinkPlan, _ speaker: BGPSpeaker) -> Piece {
-        let name = daemonName(of: peer)
         var session: [String] = []
         if peer.address.v6?.isLinkLocal == true {
             session.append("interface \(DaemonNamespace.interfaceName)")
@@ -174,12 +172,16 @@ struct FRRConfiguration: Equatable {
         }
         if !peer.restartsGracefully { session.append("graceful-restart-disable") }
         var router = FRRRouter(speaker.system)
-        router.neighbor(
-            peer.address, system: peer.system, session: session, family: .init(peer.address.family),
-            routes: [
-                "next-hop-self", "soft-reconfiguration inbound", "route-map \(name)_in in", "route-map \(name)_out out",
-                peer.limit.map { "maximum-prefix \($0) force" },
-            ])
+        router.neighbor(peer.address, system: peer.system, session: session)
+        for family in peer.families {
+            let name = daemonName(of: peer, family)
+            router.activate(
+                peer.address, in: .init(family),
+                routes: [
+                    "next-hop-self", "soft-reconfiguration inbound", "route-map \(name)_in in",
+                    "route-map \(name)_out out", peer.limit.map { "maximum-prefix \($0) force" },
+                ])
+        }
         return router.piece(of: peer.address)
     }
 }

@@ -160,9 +160,11 @@ struct FRRDaemon: RoutingDaemon {
         if plan.uplink.peers.isEmpty { return [] }
         var list = FRRAnswers.peers(try terminal.say("show bgp neighbors json"), plan.uplink.peers)
         for (place, peer) in plan.uplink.peers.enumerated() where list[place].state == "established" {
-            let family = peer.address.family.keyword
-            let counts = try terminal.say("show bgp \(family) unicast neighbors \(peer.address) prefix-counts json")
-            list[place].received = FRRAnswers.received(counts) ?? list[place].accepted
+            let counts = try peer.families.compactMap {
+                FRRAnswers.received(
+                    try terminal.say("show bgp \($0.keyword) unicast neighbors \(peer.address) prefix-counts json"))
+            }
+            list[place].received = max(counts.reduce(0, +), list[place].accepted)
         }
         return list
     }

@@ -33,7 +33,15 @@ package struct FRRRouter {
     package mutating func neighbor(
         _ name: some CustomStringConvertible, system: UInt32, session: [String?], family: Family, routes: [String?] = []
     ) {
+        neighbor(name, system: system, session: session)
+        activate(name, in: family, routes: routes)
+    }
+
+    mutating func neighbor(_ name: some CustomStringConvertible, system: UInt32, session: [String?]) {
         for case let line? in ["remote-as \(system)"] + session { set("neighbor \(name) \(line)") }
+    }
+
+    mutating func activate(_ name: some CustomStringConvertible, in family: Family, routes: [String?]) {
         for case let line? in ["activate"] + routes { set("neighbor \(name) \(line)", in: family) }
     }
 

@@ -36,7 +36,7 @@ struct UnderlayConfiguration {
     private var singlePeerFamilies: Set<AddressFamily> {
         if plan.snippet != nil { return [] }
         return Set(
-            [AddressFamily.ipv4, .ipv6].filter { family in plan.peers.count { $0.address.family == family } == 1 })
+            [AddressFamily.ipv4, .ipv6].filter { family in plan.peers.count { $0.families.contains(family) } == 1 })
     }
 
     /// After a restart, BIRD removes kernel routes that weren't learned again, as soon as no session announces further ones. Some routers

@@ -14,6 +14,8 @@ package struct NeighborProxy: Sendable {
     private let mac: MACAddress
     private var held: [IPAddress: (due: UInt64, pause: UInt64)] = [:]
     private var probed: [IPAddress: (due: UInt64, answeredUntil: UInt64)] = [:]
+    /// Networks that it answers for without announcing them, and the addresses among them that others have.
+    package var ranges: (networks: [Prefix], except: Set<IPAddress>) = ([], [])
     /// The time of the next call of ``dueFrames(now:)``.
     package private(set) var due = UInt64.max
 
@@ -57,7 +59,7 @@ package struct NeighborProxy: Sendable {
         if key.etherType == EtherType.arp, let sender = key.ipSource.v4, let target = key.ipDestination.v4 {
             probed[key.ipSource]?.answeredUntil = now + Self.answerLifetime
             // A reply to the next holder's announcement would draw the traffic back.
-            guard key.ipProtocol == 1, sender != target, held[key.ipDestination] != nil else { return nil }
+            guard key.ipProtocol == 1, sender != target, answers(for: key.ipDestination) else { return nil }
             return Frame.arp(
                 operation: 2, sender: (mac, target), target: (key.arpSource, sender), etherDestination: key.etherSource)
         }
@@ -65,11 +67,15 @@ package struct NeighborProxy: Sendable {
         else { return nil }
         let target = IPAddress(key.ndTarget)
         if key.sourcePort == ICMPv6.neighborAdvertisement { probed[target]?.answeredUntil = now + Self.answerLifetime }
-        guard key.sourcePort == ICMPv6.neighborSolicitation, held[target] != nil else { return nil }
+        guard key.sourcePort == ICMPv6.neighborSolicitation, answers(for: target) else { return nil }
         if sender.isUnspecified { return announcement(target) }
         return Frame.neighborAdvertisement(
             target: key.ndTarget, mac: mac, etherDestination: key.etherSource, destination: sender, solicited: true,
             isRouter: false)
+    }
+
+    private func answers(for address: IPAddress) -> Bool {
+        held[address] != nil || ranges.networks.contains { $0.contains(address) } && !ranges.except.contains(address)
     }
 
     private func announcement(_ address: IPAddress) -> [UInt8] {

@@ -34,7 +34,7 @@ package struct VIPCandidacy: Sendable {
             if let speaker = speakers[offer.router], let first {
                 if speaker != first.value {
                     refuse("routers \(first.key) and \(offer.router) differ in hostBgp", "give them the same settings")
-                } else if !speaker.peers.contains(where: { $0.address.family == address.family }) {
+                } else if !speaker.peers.contains(where: { $0.families.contains(address.family) }) {
                     refuse("hostBgp of router \(offer.router) has no IPv\(address.family.rawValue) peer", "add one")
                 } else {
                     ranks[address] = rank

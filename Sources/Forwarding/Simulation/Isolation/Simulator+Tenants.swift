@@ -64,7 +64,7 @@ extension Simulator {
     }
 
     /// Whether a network holds the packet's source. The flow matches the bits that decide.
-    private mutating func readsSource(in network: Prefix) -> Bool {
+    mutating func readsSource(in network: Prefix) -> Bool {
         let source = key.ipSource
         guard network.family == source.family else { return false }
         let common = source.commonPrefix(network.address)

@@ -29,9 +29,10 @@ extension Simulator {
 
     /// Whether a host has routed a request to another host's workload. Nothing then leads the replies back to the first.
     private mutating func leavesByServersHost(from client: PortIndex, to server: PortIndex) -> Bool {
-        guard portRecords[Int(client.value)].isOutside, portRecords[Int(server.value)].attachment == .remote,
-            !isPublished(from: client)
-        else { return false }
+        guard portRecords[Int(client.value)].isOutside, !isPublished(from: client) else { return false }
+        // A provider's address leads replies back, but an entry's replies lack it until they reach that entry's NAT.
+        if isProviderDestination(original.ipDestination, at: client.value) { return !verdict.translations.isEmpty }
+        guard portRecords[Int(server.value)].attachment == .remote else { return false }
         let transit = Transit.network(original.ipSource.family)
         verdict.mask.includeSource(prefix: transit.length)
         return !transit.contains(original.ipSource)

@@ -385,7 +385,8 @@ extension Simulator {
             let port: PortIndex? =
                 switch verdict.outputs[0].destination {
                 case .local(let port): port
-                case .remote(_, let key): fabric.port(ofKey: key) ?? fabric.port(ofTrackedKey: key)
+                case .remote(let host, let key):
+                    (fabric.port(ofKey: key) ?? fabric.port(ofTrackedKey: key)).map { fabric.port($0, at: host) }
                 }
             guard let port else { return nil }
             return Delivery(port: port, key: verdict.headers[Int(verdict.outputs[0].header)].key)

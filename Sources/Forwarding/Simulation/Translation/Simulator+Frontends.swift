@@ -57,7 +57,7 @@ extension Simulator {
             drop(.clientNotAllowed, at: place.inPort)
             return .refused
         }
-        if isPublished, frontend.externalPool != target.pool, !readSource(in: Transit.network(address.family)),
+        if isPublished, frontend.externalPool != target.pool, !readsSource(in: Transit.network(address.family)),
             !readNodeAddress(isSource: true, view)
         {
             target.pool = frontend.externalPool
@@ -75,7 +75,7 @@ extension Simulator {
     private mutating func isClient(among clients: [Prefix], isFromHost: Bool, _ view: UnsafePointer<TranslationView>)
         -> Bool
     {
-        if clients.contains(where: { readSource(in: $0) }) { return true }
+        if clients.contains(where: { readsSource(in: $0) }) { return true }
         let transit = Transit.network(key.ipSource.family)
         return isFromHost && clients.contains(where: transit.overlaps) && readNodeAddress(isSource: true, view)
     }
@@ -125,13 +125,5 @@ extension Simulator {
         } else {
             verdict.mask.includeDestination(prefix: prefix)
         }
-    }
-
-    private mutating func readSource(in network: Prefix) -> Bool {
-        let source = key.ipSource
-        guard network.family == source.family else { return false }
-        let common = source.commonPrefix(network.address)
-        includeAddress(isSource: true, prefix: rounded(min(common + 1, network.length), source.family.width))
-        return common >= network.length
     }
 }

@@ -72,7 +72,7 @@ extension Simulator {
     }
 
     /// Whether the client's address also exists in the tenant's networks, where the server's replies would go instead.
-    private mutating func isSourceRoutedInside(_ root: Int32, _ router: Tag) -> Bool {
+    mutating func isSourceRoutedInside(_ root: Int32, _ router: Tag) -> Bool {
         let source = key.ipSource
         let match = fabric.routing.lookup(source, root: root)
         let bits = rounded(match.bits, source.family.width)

@@ -69,7 +69,9 @@ extension Simulator {
         }
         if target == nil, !current.translating.isRedirected, !isCheck { return true }
         if assumed != nil, let target {
-            return translateByLoan(sourceRequest(target, key.tuple, place, toward: next), place)
+            let request = sourceRequest(target, key.tuple, place, toward: next)
+            if let request, forwardedSource(for: request, view) != nil { return obstruct(.sourceNAT) }
+            return translateByLoan(request, place)
         }
         guard key.ipFragment != FragmentKind.later else { return refuse(.fragmentUnknown, place) }
         if !current.translating.isLookedUp {
@@ -165,7 +167,7 @@ extension Simulator {
         } else {
             request = nil
         }
-        guard let request else {
+        guard var request else {
             // The client may use this port for the same server already, by another of the server's addresses.
             guard let port = freeSourcePort(for: tuple, of: original, place) else {
                 return refuse(lacking: .serverPorts, place)
@@ -177,6 +179,14 @@ extension Simulator {
         if assumed != nil { return obstruct(.sourceNAT) }
         // Connections without ports or an identifier couldn't be told apart.
         guard hasPorts || current.queryID != nil else { return refuse(.notTranslatable, place) }
+        if target != nil, let (address, port) = forwardedSource(for: request, view) {
+            var reply = tuple.reversed
+            (reply.destination, reply.destinationPort) = (address, port)
+            if state.translation(reply, zone: place.device) == nil {
+                return propose(original, tuple, source: address, port: port, "its forwarded port", place)
+            }
+        }
+        request.reserved = view.pointee.forwarded.reserved
         switch state.source(for: request) {
         case .found(let address, let port):
             return propose(original, tuple, source: address, port: port, "new connection", place)

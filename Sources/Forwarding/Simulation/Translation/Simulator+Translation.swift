@@ -189,6 +189,8 @@ extension Simulator {
         if !(scope.hasRecords ? asksServer(view) : asksTarget(view)) {
             guard asksFloating(view, place) else { return true }
             if assumed != nil { return obstruct(.floatingOwner) }
+        } else if repliesToPublishedPort(view, place), !asksFloating(view, place) {
+            return true
         }
         guard lookUp(place, packet) else { return false }
         if let match = current.translating.match { return apply(match, place) }

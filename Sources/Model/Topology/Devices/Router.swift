@@ -19,6 +19,9 @@ package struct Router: Sendable, Equatable {
     package var outside = Outside.none
     package var reach: [Reach] = []
     package var publications: [Publication] = []
+    package var providerRanges: [ProviderRange] = []
+    /// Not stored: see ``Topology/withOutside(on:)``. The first that matches a packet applies.
+    package var hostExits: [HostExit] = []
     package var hostBGP: HostBGP?
     /// The tunnel key of its ports to the hosts; 0 without ``outside``.
     package var outsideKey: UInt32 = 0
@@ -71,6 +74,12 @@ extension Router: TenantObject, OwnableObject {
             "Host ports that are forwarded to workloads; 256 at most"
         )
         .changed(by: .operatorsSet).since(6).itemized { $0.publications.map(\.summary) },
+        Field(
+            "providerAddresses", \.providerRanges, .records().expanding("network"),
+            "Addresses that a provider delivers to a host, and that workloads use without SNAT; 256 at most"
+        )
+        .labeled("provider address").changed(by: .operatorsSet).since(ProviderRange.format)
+        .itemized { $0.providerRanges.map(\.summary) },
         Field(
             "hostBgp", \.hostBGP, .optional(.record()),
             "Hosts advertise the router's VIP objects over BGP instead of on their LAN"

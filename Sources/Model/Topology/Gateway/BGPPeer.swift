@@ -10,6 +10,8 @@ package struct BGPPeer: Sendable, Hashable {
     package var system: UInt32
     /// Whether the peer is multihop, outside the uplink's network.
     package var isFar = false
+    /// Whether the session also carries the routes of the family that ``address`` isn't in.
+    package var hasBothFamilies = false
     /// The password of the session (TCP MD5, RFC 2385).
     package var password: String?
     /// Hold time in seconds, within ``holdTimes``.
@@ -62,6 +64,12 @@ package struct BGPPeer: Sendable, Hashable {
     package static let mostListed = 256
     /// The longest password, in bytes.
     package static let longestPassword = 80
+
+    /// The first command format with ``hasBothFamilies``.
+    package static let bothFamiliesFormat: UInt8 = 16
+
+    /// The address families whose routes the session carries.
+    package var families: [AddressFamily] { hasBothFamilies ? [.ipv4, .ipv6] : [address.family] }
 
     package init(_ address: IPAddress, system: UInt32) {
         self.address = address
@@ -156,6 +164,8 @@ extension BGPPeer: Record {
         ).required().identifyingItem(),
         Field("as", \.system, .system, "AS number of the peer").required(),
         Field("far", \.isFar, .flag, "Multihop: the peer is not directly connected"),
+        Field("bothFamilies", \.hasBothFamilies, .flag, "Exchanges both IPv4 and IPv6 routes in this session").since(
+            bothFamiliesFormat),
         Field("password", \.password, .optional(.checked("up to 80 characters") { !$0.isEmpty }), "TCP MD5 password")
             .secret(
                 "hidden"),

@@ -126,6 +126,15 @@ extension Topology {
                 "is not in any network of the port (\(near.map { "\($0.network)" }.joined(separator: ", ")))",
                 "correct it, or set multihop: true if the peer is not directly connected", peer)
         }
+        // Only BIRD's IPv4 routes can do with an IPv6 next hop.
+        if peer.hasBothFamilies, peer.address.family == .ipv4 || uplink.daemon == .frr,
+            !port.addresses.contains(where: { $0.address.family != peer.address.family })
+        {
+            let other = peer.address.family == .ipv4 ? "IPv6" : "IPv4"
+            problem(
+                "has bothFamilies, but \(other) routes would have no next hop", "give the port an \(other) address",
+                peer)
+        }
         for (reason, remedy) in peer.problems { problem(reason, remedy, peer) }
         if uplink.daemon == .frr, peer.communities.count > Uplink.mostFRRCommunities {
             problem(
@@ -160,6 +169,9 @@ extension BGPPeer {
             ("communities", communities.count),
         ] where count > BGPPeer.mostListed {
             list.append(("has \(count) entries in \(name)", "use \(BGPPeer.mostListed) at most"))
+        }
+        if isFar, hasBothFamilies {
+            list.append(("is multihop and has bothFamilies", "use one multihop session for each family"))
         }
         if isFar, liveness != nil, liveness != BGPPeer.Liveness() {
             list.append(

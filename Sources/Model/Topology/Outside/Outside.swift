@@ -10,7 +10,7 @@ package enum Outside: String, Sendable, CaseIterable {
 
     /// Limit of routers with ``hosts`` in a cluster. Each takes an interface on every host.
     package static let mostRouters = 255
-    /// Limit of a router's ``Publication``s, and of its ``Reach``es.
+    /// Limit of a router's ``Publication``s, of its ``Reach``es, and of its ``ProviderRange``s.
     package static let mostEntries = 256
 }
 

@@ -9,6 +9,9 @@ extension Topology {
             if !router.reach.isEmpty || !router.publications.isEmpty {
                 found.add(router.path, "has reach or publish, but no host egress", remedy: "add outside: hosts")
             }
+            if !router.providerRanges.isEmpty {
+                found.add(router.path, "has providerAddresses, but no host egress", remedy: "add outside: hosts")
+            }
             return
         }
         let all = outsideRouters
@@ -26,6 +29,12 @@ extension Topology {
             return found.add(
                 router.path, "has more than \(Outside.mostEntries) entries in reach or publish", remedy: "use ranges")
         }
+        guard router.providerRanges.count <= Outside.mostEntries else {
+            return found.add(
+                router.path, "has more than \(Outside.mostEntries) entries in providerAddresses", remedy: "use networks"
+            )
+        }
+        checkProviderRanges(of: router, &found)
         for (number, reach) in zip(1..., router.reach)
         where reach.transport == .udp && reach.ports.contains(PortRange(VXLAN.port, VXLAN.port)) {
             found.add(

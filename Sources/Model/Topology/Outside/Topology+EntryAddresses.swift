@@ -33,6 +33,8 @@ extension Topology {
         for (place, name) in ownNames.enumerated() {
             let family = own[place].address?.family
             own[place].device = router.path
+            // Only the router's state tells the replies to a published port from those that leave with a provider's address.
+            own[place].isMasqueraded = own[place].isOfContainer && router.providerRanges.isEmpty
             own[place].entries = entries[name, default: []].filter { family ?? $0.family == $0.family }
         }
         return (own, Dictionary(names.flatMap { name, host in entries[name, default: []].map { ($0, host) } }) { $1 })
@@ -60,7 +62,7 @@ extension Topology {
             let served = Set(router.translation.virtual.map(\.id))
             for var frontend in own + router.publishedFrontends.filter({ !$0.isPublished(on: host) }) {
                 frontend.servers = frontend.workload.flatMap { ports[$0] }?.serverAddresses(leases) ?? []
-                frontend.isMasqueraded = frontend.isOfContainer && bypassesContainers
+                frontend.isMasqueraded = frontend.isMasqueraded && bypassesContainers
                 frontend.entries.removeAll { [frontend] entry in
                     !served.contains("\(frontend.id) \(entry.family)")
                         && !frontend.servers.contains { $0.family == entry.family }
@@ -68,12 +70,40 @@ extension Topology {
                 if frontend.isOfContainer { frontend.serve(at: router.translation.nodeAddresses) }
                 router.translation.published.append(frontend)
             }
+            router.hostExits += exits(toPublishersOf: router.translation.published, from: host)
             if vips.publishedCount(of: router.path) > 0 {
                 router.translation.vipEntries = Transit.vipEntries(of: host, among: hosts.keys)
             }
             topology.routers[router.path] = router
         }
         return topology
+    }
+
+    /// Sends the datagrams from a published port through a host that publishes it, so that peers see one address and port.
+    private func exits(toPublishersOf frontends: [Frontend], from host: String) -> [HostExit] {
+        let udp = frontends.filter { $0.ipProtocol == IPProtocol.udp && !$0.servers.isEmpty }
+        let byWorkload = Dictionary(grouping: udp.map { (frontend: $0, host: publisher(of: $0, preferring: host)) }) {
+            $0.frontend.workload
+        }
+        return udp.flatMap { frontend -> [HostExit] in
+            guard let publisher = publisher(of: frontend, preferring: host), publisher != host,
+                let targets = frontend.targets.first
+            else { return [] }
+            let isAlsoLocal = byWorkload[frontend.workload, default: []].contains {
+                $0.host == host && $0.frontend.targets.contains { $0.first <= targets.last && targets.first <= $0.last }
+            }
+            return frontend.servers.filter { !isAlsoLocal && frontend.address?.family ?? $0.family == $0.family }.map {
+                HostExit(sources: Prefix($0), udpPorts: targets, host: publisher)
+            }
+        }
+    }
+
+    private func publisher(of frontend: Frontend, preferring host: String) -> String? {
+        let owner = frontend.address.flatMap { address in
+            hosts.values.first { $0.tunnelAddresses.values.contains(address) }?.name
+        }
+        if let owner, frontend.isPublished(on: owner) { return owner }
+        return frontend.isPublished(on: host) ? host : frontend.hosts?.filter(forwards).min()
     }
 }
 

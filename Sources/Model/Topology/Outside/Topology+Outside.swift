@@ -31,7 +31,9 @@ extension Topology {
         for var router in all {
             // Answers to published ports return to the host that the client asked.
             for (name, addresses) in transit
-            where name == host || mayPublish(router, on: name) {
+            where name == host || mayPublish(router, on: name)
+                || router.providerRanges.contains(where: { $0.host == name })
+            {
                 let port = Port(outsideOf: router, on: name, isLocal: name == host)
                 topology.ports[port.path] = port
                 for address in addresses {
@@ -40,6 +42,9 @@ extension Topology {
                     guard name == host else { continue }
                     router.routes.append(Route(destination: .all(address.family), weight: .max, nextHop: hop))
                 }
+            }
+            router.hostExits = router.providerRanges.filter { forwards($0.host) }.map {
+                HostExit(sources: $0.network, host: $0.host)
             }
             router.translation.virtual += publishedAddresses(of: router)
             if let pods = podNetwork(behind: router.path, on: host) {

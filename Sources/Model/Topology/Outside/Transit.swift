@@ -91,6 +91,7 @@ extension PortPath {
     }
 
     package var isOutside: Bool { name.hasSuffix(Self.outsideSuffix) }
+    package var outsideHost: String? { isOutside ? String(name.dropLast(Self.outsideSuffix.count)) : nil }
 }
 
 extension HostInterface {

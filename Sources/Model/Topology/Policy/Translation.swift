@@ -200,7 +200,7 @@ extension FloatingAddress: Record {
         Field("address", \.address, .address, "The floating (external) IP address").required().only(in: .api),
         Field("target", \.target, .address, "Internal IP address of the workload").required(),
         Field("port", \.port, .optional(.name), "Router port that faces the external network").usually(
-            "the port whose network contains the address"
+            "the port whose network contains the address, or the host of a provider address"
         ).mentioning(.ownPort),
     ]
 

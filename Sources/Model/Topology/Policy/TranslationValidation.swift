@@ -136,16 +136,20 @@ extension Topology {
             if let holder = holders[floating.address] {
                 problem("is already the address of router port \(holder.path)", "use another address, or a dnat rule")
             }
-            let near = index.first(containing: floating.address).map { networks[$0].port }
+            let isOfProvider = router.providerRange(containing: floating.address) != nil
+            let near = isOfProvider ? nil : index.first(containing: floating.address).map { networks[$0].port }
             if let port = floating.port {
                 if !names.contains(port) {
                     problem(
                         "port \(port) does not exist",
                         portRemedy)
                 }
-            } else if near == nil {
+            } else if near == nil, !isOfProvider {
                 problem(
-                    "is not in any network of the router", "set the router's external port, as in port: uplink")
+                    "is not in any network of the router",
+                    router.outside == .hosts
+                        ? "have an operator add it to providerAddresses, or set the router's external port"
+                        : "set the router's external port, as in port: uplink")
             }
             // A machine can have only one source address per router port.
             let seen = FloatingAddress(

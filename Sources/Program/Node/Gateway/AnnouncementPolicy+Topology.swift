@@ -10,7 +10,7 @@ extension AnnouncementPolicy {
     package static func rivals(of path: PortPath, in topology: Topology) -> [String: Rival] {
         guard let port = topology.ports[path], case .exterior(let own, _) = port.attachment else { return [:] }
         func families(_ ports: [Port]) -> Set<AddressFamily> {
-            Set(ports.flatMap { $0.uplink?.peers ?? [] }.map(\.address.family))
+            Set(ports.flatMap { $0.uplink?.peers ?? [] }.flatMap(\.families))
         }
         func hasMachines(_ host: String) -> Bool {
             topology.ports.bound(to: host).values.joined().contains { path in

@@ -31,6 +31,7 @@ final class HostService: NodeService {
         var servers = HostServers()
         var shares = TrackingShares()
         var damage = HostAlarms()
+        var responders = ProviderResponders()
     }
     /// Only jobs of `worker` lock it.
     private let progress = Mutex(Progress())
@@ -95,7 +96,10 @@ final class HostService: NodeService {
 
     func withdraw() { isStopping.store(true, ordering: .relaxed) }
 
-    func stop() { worker.finish() }
+    func stop() {
+        worker.add { [self] in progress.withLock { $0.responders.close() } }
+        worker.finish()
+    }
 
     private var hasEgress: Bool { replica.state.topology.routers.values.contains { $0.outside == .hosts } }
 
@@ -240,7 +244,9 @@ final class HostService: NodeService {
             latest.withLock { $0 = (plan, outcome) }
             isApplied = outcome.failure == nil
             progress.damage.show(outcome.reports, on: replica.alarms)
-            let alarms = plan.alarms(after: outcome, plan.probes.isEmpty ? [] : conflicts.withLock { $0 })
+            let alarms =
+                plan.alarms(after: outcome, plan.probes.isEmpty ? [] : conflicts.withLock { $0 })
+                + progress.responders.update(plan.proxies)
             for kind in HostPlan.alarmKinds { replica.alarms.set(kind, alarms.filter { $0.kind == kind }) }
         }
     }
@@ -259,6 +265,7 @@ final class HostService: NodeService {
             } ?? []
         environment.nodePorts = ownPorts
         environment.cpus = Self.cpus
+        environment.activePorts = Set(agent.carryingPorts().keys)
         environment.needsDNAT = conflicts.withLock { $0.contains(where: \.isOfUntranslatedVIP) }
         environment.listeners.formUnion(environment.nodePorts)
         for path in desired.workloads {

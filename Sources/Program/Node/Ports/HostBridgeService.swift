@@ -20,11 +20,13 @@ final class HostBridgeService: NodeService {
     fileprivate let name: String
     fileprivate let replica: Replica
     fileprivate let thread: SerialThread
+    fileprivate let initialPlanner: GuestPorts
     private let writer: Mutex<HostBridgeWriter>
 
     init(name: String, replica: Replica) throws {
         (self.name, self.replica) = (name, replica)
         thread = try SerialThread("sel-guests")
+        initialPlanner = GuestPorts(host: name, stored: replica.state.topology)
         writer = Mutex(try HostBridgeWriter())
     }
 
@@ -116,7 +118,7 @@ private struct GuestReconciler: Reconciler {
     init(_ service: HostBridgeService) {
         self.service = service
         tracker = GuestTracker(hostMark: "\(service.name) \(InterfaceMark("lo")?.value ?? 0)")
-        planner = GuestPorts(host: service.name)
+        planner = service.initialPlanner
     }
 
     private var now: Double { Double(monotonicNanoseconds()) / 1e9 }

@@ -109,6 +109,7 @@ final class NodeExaminer: NodeService {
         let directory = configuration.directory
         var survey = HostSurvey(name: agent.host, stage: .running, directory: directory.path)
         survey.include(state.topology, peerAddress: identity.peerAddress)
+        survey.hasRoutedUnderlay = configuration.underlay != nil
         survey.credentials = { (try directory.credential().certificate, try directory.authorities()) }
         survey.kernel = KernelFacts(
             hasOpenVSwitch: configuration.datapath == .userspace ? nil : isFallback || agent.datapath.kind == .kernel)

@@ -65,6 +65,14 @@ final class NeighborResponder: Sendable {
         try join(Set(held.compactMap { $0.v6?.solicitedNode }))
     }
 
+    /// Answers for whole networks. Their solicitations have too many multicast groups to join.
+    func answer(for networks: [Prefix], except: Set<IPAddress>) throws {
+        let isFirst = proxy.withLock { exchange(&$0.ranges, with: (networks, except)).networks.isEmpty }
+        guard isFirst, place.family == .ipv6 else { return }
+        // SOL_PACKET, PACKET_ADD_MEMBERSHIP, and a `struct packet_mreq` with PACKET_MR_ALLMULTI.
+        try socket.setOption(263, 1, (place.index, UInt16(2), UInt16(0), UInt64(0)), "receive all multicast")
+    }
+
     func close() {
         isClosed.store(true, ordering: .relaxed)
         waker.wake()

@@ -10,6 +10,7 @@ package struct HostProbe: Sendable, Hashable {
     /// The request before and after the host's NAT.
     package var request: ConnectionTuple
     package var translated: ConnectionTuple
+    package var isOfProviderAddress = false
 
     /// The veth pair from which tc redirects probes.
     package static let link = "sel-probe"
@@ -40,9 +41,15 @@ package struct HostProbe: Sendable, Hashable {
     var mark: UInt32 { EgressID(interface: pair)?.mark ?? HostMark.base }
 
     var isUntranslated: Bool { request == translated }
+    var isOfAnnouncedVIP: Bool { isUntranslated && !isOfProviderAddress }
 
     var summary: String {
-        if isUntranslated { return "announced VIP \(request.destination) on \(input)" }
+        if isOfProviderAddress {
+            return isEgress
+                ? "egress from provider address \(request.source) via \(output)"
+                : "provider address \(request.destination) on \(input)"
+        }
+        if isOfAnnouncedVIP { return "announced VIP \(request.destination) on \(input)" }
         let family = request.family == .ipv4 ? "IPv4" : "IPv6"
         return isEgress
             ? "\(family) egress via \(output)" : "published port \(request.destinationPort) on \(input) (\(family))"

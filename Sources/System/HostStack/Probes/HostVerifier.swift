@@ -44,7 +44,7 @@ package struct HostVerifier: Sendable {
             let sender = try open ?? ProbeSender(link: link.index, socket: socket.descriptor)
             open = sender
             var conflict = try test(probe, isReply: false, sender, state) ?? test(probe, isReply: true, sender, state)
-            if probe.isUntranslated, conflict?.table != nil {
+            if probe.isOfAnnouncedVIP, conflict?.table != nil {
                 conflict?.isOfUntranslatedVIP = true
                 conflict?.cause += "; so the host falls back to DNAT, and connections break when the VIP moves"
             }

@@ -212,9 +212,14 @@ struct FrameScene {
         if chance(2) {
             let port = 5000 + 2 * tenantNumber
             ofRouter += """
-                , outside: hosts, publish: [{ protocol: \(transport), port: \(port), to: lan/m13, target: 4000 }, \
+                , outside: hosts, publish: [{ protocol: \(transport), port: \(port), to: lan/m13, target: 4000\(chance(2) ? "" : ", hosts: [h2]") }, \
                 { protocol: \(transport), port: \(port + 1), pool: p, target: 4000 }]
                 """
+            let granted = ["\(lan.v4)12/31", "\(lan.v6)12", routed[1]]
+            if chance(2), !text.contains(granted[0]) {
+                let networks = granted.map { "'\($0)'" }.joined(separator: ", ")
+                ofRouter += ", providerAddresses: [{ network: [\(networks)], host: \(pick(hosts.keys.sorted())) }]"
+            }
             object += ", publish: true, announce: \(chance(2))"
             let network = "\(tenant) hosts"
             realms[network] = realms["\(tenant)/lan"]
