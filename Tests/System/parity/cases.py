@@ -1,36 +1,42 @@
 """A case is one path, with one filter and one event. Every case carries all kinds of traffic."""
 
 import dataclasses
+import itertools
 import random
 
 # Each case has a tenant with one workload. This table lists the paths, and the peers at their other end:
 #   workload   a workload on another bridge     host       a program on a cluster host
 #   neighbor   a workload on the same bridge    lan        a device on the hosts' LAN
 #   uplink(s)  a client behind one or two BGP uplinks, internet one behind the LAN's router
+#   provider   the same, with addresses that this router routes to a host; with provider-link it asks for them by ARP and NDP
+PROVIDERS = ["provider", "provider-link"]
 PEERS = {
     "direct": ["neighbor"],
-    "routed": ["workload", "host", "uplink", "uplinks"],
-    "router-vip": ["workload", "neighbor", "lan", "uplink", "uplinks"],
-    "dnat": ["workload", "lan", "uplink", "uplinks"],
-    "floating": ["workload", "lan", "uplink", "uplinks"],
-    "vip-object": ["workload", "neighbor", "uplink"],
+    "routed": ["workload", "host", "uplink", "uplinks", "provider"],
+    "router-vip": ["workload", "neighbor", "lan", "uplink", "uplinks", *PROVIDERS],
+    "dnat": ["workload", "lan", "uplink", "uplinks", *PROVIDERS],
+    "floating": ["workload", "lan", "uplink", "uplinks", *PROVIDERS],
+    "vip-object": ["workload", "neighbor", "uplink", "provider"],
     "host-vip": ["workload", "host", "lan"],
     "lan-vip": ["workload", "host", "lan"],
     "bgp-vip": ["internet"],
     "published": ["workload", "host", "internet"],
     "container-port": ["workload", "host", "lan"],
-    "snat": ["lan", "uplink", "uplinks"],
-    "floating-egress": ["lan", "uplink", "uplinks"],
+    "snat": ["lan", "uplink", "uplinks", *PROVIDERS],
+    "floating-egress": ["lan", "uplink", "uplinks", *PROVIDERS],
     "host-egress": ["host", "internet"],
 }
 # On these paths the workload is the client. On all others it is the server.
 OUTBOUND = {"snat", "floating-egress", "host-egress"}
 # These paths cross a host's own network stack.
 THROUGH_HOST = {"host-vip", "lan-vip", "bgp-vip", "published", "container-port", "host-egress"}
+# On these paths the server's ports are its own, so it can also speak first.
+FORWARDED = {"routed", "dnat", "floating", "published", "container-port"}
+ATTACHMENTS = ["bound", "container", "host-bridge"]
 FILTERS = ["none", "group", "port-chain", "router-chain"]
 # An early event lasts while the first connections open. All others happen when those connections are idle.
 EVENTS = [
-    "none", "capture-early", "capture-late", "log-early", "log-late", "change",
+    "none", "capture-early", "capture-late", "log-early", "log-late", "change", "subnet-change",
     "restart-entry", "restart-remote", "migrate-workload", "migrate-peer",
 ]
 # These move the peer's traffic to SPARE_HOST. After a gateway's failure it comes back.
@@ -39,10 +45,15 @@ EDGE_EVENTS = ["move-vip", "rehash", "fail-gateway"]
 STALL_EVENTS = ["pause", "total-loss", "starvation"]
 # The peer's traffic enters and leaves at ENTRY_HOST. SPARE_HOST has the second uplink, and is the target of migrations.
 ENTRY_HOST, REMOTE_HOST, SPARE_HOST = "n1", "n2", "n3"
-WORKLOAD_MTU = 1450
-# IP packet sizes: at and above the overlay's MTU, at the LAN's MTU, and in two and seven fragments.
-SIZES = [WORKLOAD_MTU, WORKLOAD_MTU + 1, 1500, 2028, 9000]
+MTUS = [1400, 1450, 1500, 9000]
+TUNNEL_OVERHEAD = 50
+# IP packet sizes: at and above each overlay MTU, at each NIC's MTU, and in several fragments.
+SIZES = sorted({*MTUS, *(mtu - TUNNEL_OVERHEAD + extra for mtu in MTUS for extra in (0, 1)), 2028})
 ROUND_SIZE = 16
+VARIANTS = {
+    "family": [4, 6], "placement": ["local", "remote"], "filter": FILTERS, "size": SIZES, "attachment": ATTACHMENTS,
+    "first": ["client", "server"],
+}
 
 
 @dataclasses.dataclass(frozen=True)
@@ -56,6 +67,12 @@ class Case:
     event: str = "none"
     # The size of the datagrams with DF. Only one is sent, because it changes the sender's path MTU.
     size: int = 2028
+    attachment: str = "bound"
+    # Who sends the first datagram of a UDP session: the client or the server.
+    first: str = "client"
+    # The MTUs of the hosts' LAN and of the uplinks' NICs. All cases of a round have the same.
+    underlay_mtu: int = 1500
+    nic_mtu: int = 1500
 
     def __str__(self):
         return ",".join(f"{name}={value}" for name, value in dataclasses.asdict(self).items())
@@ -74,8 +91,8 @@ class Case:
 
     def problem(self):
         """Why this combination can't be built, or None."""
-        choices = {"path": list(PEERS), "peer": PEERS.get(self.path), "family": [4, 6], "placement": ["local", "remote"],
-                   "filter": FILTERS, "event": EVENTS + EDGE_EVENTS + STALL_EVENTS, "size": SIZES}
+        choices = {"path": list(PEERS), "peer": PEERS.get(self.path), "event": EVENTS + EDGE_EVENTS + STALL_EVENTS,
+                   "underlay_mtu": MTUS, "nic_mtu": MTUS, **VARIANTS}
         for name, allowed in choices.items():
             if getattr(self, name) not in allowed:
                 return f"{name} must be one of {allowed}"
@@ -85,8 +102,12 @@ class Case:
             return "a local workload doesn't use the remote host"
         if self.event == "migrate-peer" and not self.peer_is_workload:
             return "only workloads migrate"
-        if self.event == "migrate-workload" and self.path == "container-port":
-            return "containers don't migrate"
+        if self.path == "container-port" and self.attachment != "container":
+            return "only containers publish their own ports"
+        if self.event == "migrate-workload" and self.attachment != "bound":
+            return "containers don't migrate, and the guests on host bridges are containers"
+        if self.first == "server" and (self.path not in FORWARDED or self.peer_is_workload or self.peer == "host"):
+            return "the server has no external port of its own"
         if self.event == "move-vip" and (self.path, self.peer) != ("lan-vip", "lan"):
             return "only the LAN's clients follow a LAN VIP"
         if self.event in ("rehash", "fail-gateway") and self.peer != "uplinks" and self.path != "bgp-vip":
@@ -109,6 +130,10 @@ class Case:
         return self.peer == "lan" and self.path not in THROUGH_HOST
 
     @property
+    def overlay_mtu(self):
+        return self.underlay_mtu - TUNNEL_OVERHEAD
+
+    @property
     def workload_host(self):
         return ENTRY_HOST if self.placement == "local" else REMOTE_HOST
 
@@ -125,19 +150,22 @@ class Case:
 def generate(seed):
     """One case for each combination of path, peer and event. The seed chooses the order and the other fields."""
     chance = random.Random(seed)
-    return _generate(chance, EVENTS) + _generate(chance, EDGE_EVENTS) + _generate(chance, STALL_EVENTS)
+    cases = []
+    for together in in_rounds(_generate(chance, EVENTS) + _generate(chance, EDGE_EVENTS) + _generate(chance, STALL_EVENTS)):
+        mtus = {"underlay_mtu": chance.choice(MTUS), "nic_mtu": chance.choice(MTUS)}
+        cases += [dataclasses.replace(case, **mtus) for case in together]
+    return cases
 
 
 def _generate(chance, events):
     cases = []
+    variants = [dict(zip(VARIANTS, values)) for values in itertools.product(*VARIANTS.values())]
     for path, peers in PEERS.items():
         for peer in peers:
             for event in events:
-                variants = [
-                    Case(path, peer, family, placement, rules, event, size)
-                    for family in (4, 6) for placement in ("local", "remote") for rules in FILTERS for size in SIZES]
-                if possible := [case for case in variants if not case.problem()]:
-                    cases.append(chance.choice(possible))
+                chance.shuffle(variants)
+                candidates = (Case(path, peer, event=event, **variant) for variant in variants)
+                cases += itertools.islice((case for case in candidates if not case.problem()), 1)
     chance.shuffle(cases)
     return cases
 

@@ -5,8 +5,8 @@ from pathlib import Path
 
 from harness.lan import ROUTER, host_address, sh
 
-from parity.cases import ENTRY_HOST, WORKLOAD_MTU
-from parity.plan import FILTERED, port_range
+from parity.cases import ENTRY_HOST
+from parity.plan import FILTERED, SERVICES, port_range
 from parity.site import Site, add_address, connect
 
 FORWARD = "sysctl -q net.ipv4.ip_forward=1 net.ipv6.conf.all.forwarding=1"
@@ -33,7 +33,9 @@ class LinuxSite(Site):
         self.plug_into_lan(self.box, "box")
         own = [f"ip address add {host_address(number)}/24 dev eth0; ip address add {host_address(number, 6)}/64 dev eth0 nodad"
                for number in (1, 2, 3)]
-        sh(self.box, "; ".join([FORWARD, "ip link set eth0 up", *own, *(f"ip route add default via {via}" for via in ROUTER.values())]))
+        # Behind br_netfilter, Linux forgets the size of IPv6 fragments, and would send them on as one jumbo packet.
+        routes = [f"ip route add default via {via} mtu lock {min(self.underlay_mtu, 1500)}" for via in ROUTER.values()]
+        sh(self.box, "; ".join([FORWARD, "ip link set eth0 up", *own, *routes]))
         for plan in self.plans:
             self._add_case(plan)
         rules = {name: "".join(f"{rule}; " for plan in self.plans for rule in make(plan))
@@ -44,7 +46,7 @@ class LinuxSite(Site):
         return self.box
 
     def plug_into_lan(self, place, name):
-        connect(place, self.switch, name)
+        connect(place, self.switch, name, self.underlay_mtu)
         sh(self.switch, f"ip link set {name} master lan")
 
     def _add_case(self, plan):
@@ -52,7 +54,7 @@ class LinuxSite(Site):
         commands = []
         for network in 1, 2:
             bridge = f"br{plan.number}-{network}"
-            commands += [f"ip link add {bridge} mtu {WORKLOAD_MTU} up type bridge", add_address(plan, plan.inner(network, 1), bridge)]
+            commands += [f"ip link add {bridge} mtu {self.overlay_mtu} up type bridge", add_address(plan, plan.inner(network, 1), bridge)]
         self.workloads[plan] = self.new_workload(plan, 1, plan.workload, self.box, f"workload{plan.number}")
         commands.append(f"ip link set workload{plan.number} master br{plan.number}-1")
         if case.peer_is_workload:
@@ -81,10 +83,14 @@ def _dnat_rules(plan):
 
 
 def _snat_rules(plan):
+    ip = plan.pick("ip", "ip6")
     if plan.case.is_outbound:
-        ip = plan.pick("ip", "ip6")
         address = plan.host(plan.case.front_host) if plan.case.path == "host-egress" else plan.snat_address
         yield f"{ip} saddr {plan.workload} oifname eth0 snat {ip} to {address}"
+    elif plan.case.first == "server" and plan.case.path != "routed":
+        frontend, offset = plan.frontends[0], SERVICES["own-port"][1]
+        external = f"{plan.pick(frontend.address, f'[{frontend.address}]')}:{frontend.port + offset}"
+        yield f"{ip} saddr {plan.workload} udp sport {frontend.server_port + offset} snat {ip} to {external}"
 
 
 def _filter_rules(plan):

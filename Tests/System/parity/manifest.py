@@ -3,7 +3,7 @@
 import yaml
 from harness.lan import ROUTER
 
-from parity.cases import ENTRY_HOST, SPARE_HOST, THROUGH_HOST
+from parity.cases import ENTRY_HOST, PROVIDERS, SPARE_HOST, THROUGH_HOST
 from parity.plan import FILTERED, SERVICES, port_range
 
 PROTOCOLS = ("tcp", "udp")
@@ -23,7 +23,11 @@ def uplink_interfaces(link, end):
 
 
 def workload_port(plan):
-    return f"{plan.tenant}/a/workload"
+    return f"{plan.tenant}/a/{plan.workload_name}"
+
+
+def host_bridge(plan):
+    return f"br{plan.number}"
 
 
 def peer_port(plan):
@@ -39,7 +43,9 @@ def manifest_of(plans):
     for peer in UPLINKS:
         if customers := [plan for plan in plans if plan.case.peer == peer]:
             provider.setdefault("routers", {})[peer] = _provider_router(peer, customers)
-    return {"tenants": tenants | ({"provider": provider} if provider else {})}
+    # A smaller MTU is for `cluster init` to notice.
+    jumbo = {"mtu": mtu} if (mtu := plans[0].case.underlay_mtu) > 1500 else {}
+    return jumbo | {"tenants": tenants | ({"provider": provider} if provider else {})}
 
 
 def as_text(manifest):
@@ -61,6 +67,12 @@ def unrelated_change(plan):
         "securityGroups": {"other": {"in": [{"protocol": "tcp", "port": 22}]}},
         "bridges": {"a": {"ports": {"other": {"address": plan.interface(plan.inner(1, 99)), "security": ["other"]}}}},
     }
+
+
+def changed_subnets(plan):
+    """A wider subnet for the workload's bridge, and one of the other family."""
+    wider = plan.pick(f"10.{plan.number}.0.0/23", f"fd00:{plan.number}::/47")
+    return [wider, plan.pick(f"fd00:{plan.number}:1::/64", f"10.{plan.number}.1.0/24")]
 
 
 def _provider_router(peer, customers):
@@ -89,8 +101,10 @@ def _tenant(plan):
     case = plan.case
     tenant = {"bridges": {"a": {"subnet": plan.network(plan.workload), "ports": {}}}, "routers": {"gw": {"links": ["a"]}}}
     router = tenant["routers"]["gw"]
-    if case.path != "container-port":
-        tenant["bridges"]["a"]["ports"]["workload"] = _port(plan, plan.workload, case.workload_host, f"tap{plan.number}w")
+    if case.attachment == "bound":
+        tenant["bridges"]["a"]["ports"][plan.workload_name] = _port(plan, plan.workload, case.workload_host, f"tap{plan.number}w")
+    elif case.attachment == "host-bridge":
+        tenant["bridges"]["a"].update(hostBridge=host_bridge(plan), workloads={plan.workload_name: {"address": plan.workload}})
     if case.peer == "workload" or (case.peer, case.path) == ("host", "routed"):
         tenant["bridges"]["b"] = {"subnet": plan.network(plan.inner(2, 1)), "ports": {}}
         router["links"].append("b")
@@ -107,14 +121,18 @@ def _port(plan, address, host, interface):
 
 
 def _add_external_link(plan, router):
-    """Connects the router to the peer's network. Returns the name of the router's port that faces the peer."""
+    """Connects the router to the peer's network. Returns the name of the router's port that faces the peer, if it has one."""
     case = plan.case
     default = plan.pick("0.0.0.0/0", "::/0")
     if case.path in THROUGH_HOST:
         router["outside"] = "hosts"
         if case.peer == "workload" or case.path == "host-egress":
             router["reach"] = sorted({frontend.address for frontend in plan.frontends})
-        return "outside"
+        return None
+    if case.peer in PROVIDERS:
+        networks = public_networks(plan) if case.peer == "provider" else [plan.external(1), plan.external(2)]
+        router.update(outside="hosts", providerAddresses=[{"network": networks, "host": ENTRY_HOST}])
+        return None
     if case.shares_nic:
         router["links"].append({"bridge": "provider/lan", "name": "wan", "address": plan.interface(plan.router_on_lan)})
         return "wan"
@@ -130,8 +148,9 @@ def _add_external_link(plan, router):
 def _add_path(plan, tenant, router, external_port):
     path, ports = plan.case.path, port_range(plan.first_port)
     addresses = [frontend.address for frontend in plan.frontends]
+    snat = {"source": plan.network(plan.workload), "action": f"snat {plan.snat_address}"} | ({"outPort": f"gw/{external_port}"} if external_port else {})
     if path in ("floating", "floating-egress"):
-        router["floating"] = {plan.external(1): {"target": plan.workload, "port": external_port}}
+        router["floating"] = {plan.external(1): {"target": plan.workload} | ({"port": external_port} if external_port else {})}
     if path in ("direct", "routed", "floating", "router-vip"):
         tenant["pools"] = {"pool": {"members": [plan.workload]}}
         router["vips"] = [
@@ -140,11 +159,11 @@ def _add_path(plan, tenant, router, external_port):
     elif path == "dnat":
         router["nat"] = [
             {"protocol": protocol, "destination": address, "destinationPort": ports, "action": f"dnat {plan.workload}"}
-            for address in addresses for protocol in PROTOCOLS]
+            for address in addresses for protocol in PROTOCOLS] + [snat] * (plan.case.first == "server")
     elif path == "snat":
-        router["nat"] = [{"source": plan.network(plan.workload), "outPort": f"gw/{external_port}", "action": f"snat {plan.snat_address}"}]
+        router["nat"] = [snat]
     elif path == "published":
-        router["publish"] = [{"protocol": protocol, "port": ports, "to": "a/workload", "target": plan.server_port} for protocol in PROTOCOLS]
+        router["publish"] = [{"protocol": protocol, "port": ports, "to": f"a/{plan.workload_name}", "target": plan.server_port} for protocol in PROTOCOLS]
     elif path in ("vip-object", "host-vip", "lan-vip", "bgp-vip"):
         _add_vip_objects(plan, tenant, router, addresses)
 
@@ -186,6 +205,6 @@ def _add_filter(plan, tenant, router):
         else:
             neighbors = plan.pick([{"etherType": "arp"}], [{"protocol": "icmpv6", "icmp": kind} for kind in (135, 136)])
             rules += [condition | {"action": "accept"} for condition in neighbors]
-            if port := tenant["bridges"]["a"]["ports"].get("workload"):
+            if port := tenant["bridges"]["a"]["ports"].get(plan.workload_name):
                 port.update(inbound="filter", outbound="filter")
         tenant["chains"] = {"filter": [*rules, {"action": "drop"}]}

@@ -1,16 +1,18 @@
 """Selvage's side of the comparison: three hosts on a LAN, the upstream router's BGP sessions, and the events."""
 
+import json
 import re
 import subprocess
 import time
 from pathlib import Path
 
+from cluster import SLOWNESS
 from harness.lan import host_address, sh
 from harness.stalls import cpu_starvation, paused_nodes, total_loss
 from harness.waiting import wait_until
 
 from parity import manifest
-from parity.cases import ENTRY_HOST, REMOTE_HOST, SPARE_HOST, STALL_EVENTS
+from parity.cases import ENTRY_HOST, REMOTE_HOST, SPARE_HOST, STALL_EVENTS, TUNNEL_OVERHEAD
 from parity.plan import SERVICES
 from parity.site import Site
 
@@ -37,23 +39,34 @@ class SelvageSite(Site):
         self._sessions = 0
 
     def build(self):
-        self.lan.build(3, far_serves=False)
+        self.lan.build(3, far_serves=False, mtu=self.underlay_mtu)
+        # Workloads take the MTU that the cluster tells them.
+        adopted = re.search(r"^mtu: (\d+)", self.lan.ask(ENTRY_HOST, "export"), re.MULTILINE)
+        if self.underlay_mtu < 1500:
+            self.overlay_mtu = int(adopted[1] if adopted else 1500) - TUNNEL_OVERHEAD
         self.router = self.lan.router
         self._start_upstream()
         for plan in self.plans:
             self.add_outside_peer(plan)
-            if plan.case.path != "container-port":
+            if plan.case.peer == "provider":
+                sh(self.router, "; ".join(f"ip route add {network} via {plan.host(ENTRY_HOST)}" for network in manifest.public_networks(plan)))
+            if plan.case.attachment == "bound":
                 self.workloads[plan] = self.new_workload(plan, 1, plan.workload, self.host(plan.case.workload_host), f"tap{plan.number}w")
             if plan.case.peer_is_workload:
                 self.peers[plan] = self.new_workload(plan, plan.peer_network, plan.peer_addresses[0], self.host(ENTRY_HOST), f"tap{plan.number}p")
         self._wait_for_nodes()
         self.lan.apply(manifest.as_text(manifest.manifest_of(self.plans)))
         for plan in self.plans:
-            if plan.case.path == "container-port":
+            if plan.case.attachment == "container":
                 self._start_container(plan)
-            elif (plan.case.path, plan.case.peer) == ("routed", "host"):
+            elif plan.case.attachment == "host-bridge":
+                self._start_guest(plan)
+            if (plan.case.path, plan.case.peer) == ("routed", "host"):
                 routes = [word for frontend in plan.frontends for word in ("--route", plan.network(frontend.address))]
                 self.lan.ask(ENTRY_HOST, "attach", f"{plan.tenant}/b", *routes)
+        for plan in self.plans:
+            if plan.case.attachment != "bound":
+                self._finish_port(plan)
         self._wait_for_sessions()
 
     def host(self, name):
@@ -61,7 +74,8 @@ class SelvageSite(Site):
 
     def plug_into_lan(self, place, name):
         place.cable("eth0", None, name)
-        subprocess.run(["ip", "link", "set", name, "master", "switch", "up"], check=True)
+        place.run("ip", "link", "set", "eth0", "mtu", str(self.underlay_mtu))
+        subprocess.run(["ip", "link", "set", name, "mtu", str(self.underlay_mtu), "master", "switch", "up"], check=True)
 
     def before_traffic(self):
         self._merge({"log-early": manifest.logging_rule})
@@ -70,6 +84,8 @@ class SelvageSite(Site):
     def while_idle(self):
         self._stop_captures()
         self._merge({"log-late": manifest.logging_rule, "change": manifest.unrelated_change})
+        for plan in self._with_event("subnet-change"):
+            self.lan.ask(ENTRY_HOST, "set", "bridge", f"{plan.tenant}/a", f"subnet={json.dumps(manifest.changed_subnets(plan))}", *WAIT)
         self._start_captures("capture-late")
         for plan in self._with_event("migrate-workload"):
             self._migrate(manifest.workload_port(plan), plan.case.workload_host, f"tap{plan.number}w")
@@ -104,7 +120,7 @@ class SelvageSite(Site):
             sender = f"provider/{case.peer}/{ENTRY_HOST}"
         elif case.shares_nic:
             sender = f"provider/lan/{ENTRY_HOST}"
-        elif case.path == "routed":
+        elif (case.path, case.peer) == ("routed", "host"):
             sender = f"{plan.tenant}/b/{ENTRY_HOST}"
         else:
             sender = "outside"
@@ -162,7 +178,9 @@ class SelvageSite(Site):
             for host, link in links.items() if customers else ():
                 self.host(host).cable(f"eth{link}", self.router, f"uplink{link}")
                 ipv4, ipv6 = manifest.uplink_interfaces(link, 1)
-                sh(self.router, f"ip link set uplink{link} up; ip address add {ipv4} dev uplink{link}; ip address add {ipv6} dev uplink{link} nodad")
+                mtu = self.plans[0].case.nic_mtu
+                sh(self.host(host), f"ip link set eth{link} mtu {mtu}")
+                sh(self.router, f"ip link set uplink{link} mtu {mtu} up; ip address add {ipv4} dev uplink{link}; ip address add {ipv6} dev uplink{link} nodad")
                 sessions += [
                     SESSION.format(address=address, number=manifest.PROVIDER_AS, family=family, policy="import none; export where source = RTS_STATIC")
                     for family, address in manifest.uplink_addresses(link, 2).items()]
@@ -196,17 +214,22 @@ class SelvageSite(Site):
     def _start_container(self, plan):
         mappings = [
             {"protocol": protocol, "hostPort": frontend.port + offset, "containerPort": frontend.server_port + offset}
-            for frontend in plan.frontends for protocol, offset in SERVICES.values()]
+            for frontend in plan.frontends for protocol, offset in SERVICES.values() if plan.case.path == "container-port"]
         self.workloads[plan] = self.lan.cni(
-            "ADD", plan.case.workload_host, f"workload-{plan.number}", f"{plan.tenant}/a", ips=[plan.workload], portMappings=mappings)
-        if plan.case.filter == "port-chain":
-            self.lan.ask(ENTRY_HOST, "set", "port", self._workload_port(plan), "inbound=filter", "outbound=filter", *WAIT)
+            "ADD", plan.case.workload_host, plan.workload_name, f"{plan.tenant}/a", ips=[plan.workload], portMappings=mappings)
 
-    def _workload_port(self, plan):
-        if plan.case.path != "container-port":
-            return manifest.workload_port(plan)
-        ports = self.lan.get(ENTRY_HOST, "/v1/ports")[1]["items"]
-        return next(port["name"] for port in ports if port["name"].startswith(manifest.workload_port(plan)))
+    def _start_guest(self, plan):
+        host, bridge = self.host(plan.case.workload_host), manifest.host_bridge(plan)
+        wait_until(lambda: sh(host, f"ip link show {bridge}"), "the host bridge")
+        self.workloads[plan] = self.new_workload(plan, 1, plan.workload, host, plan.workload_name)
+        sh(host, f"ip link set {plan.workload_name} master {bridge}")
+
+    def _finish_port(self, plan):
+        """Waits for a port that isn't in the manifest, and gives it its chains."""
+        port = manifest.workload_port(plan)
+        wait_until(lambda: self.lan.get(ENTRY_HOST, f"/v1/ports/{port}")[1].get("host"), f"the port {port}", 30 * SLOWNESS)
+        if plan.case.filter == "port-chain":
+            self.lan.ask(ENTRY_HOST, "set", "port", port, "inbound=filter", "outbound=filter", *WAIT)
 
     def _merge(self, changes):
         """Applies the changes of all cases whose event is a key of `changes`."""
@@ -226,7 +249,7 @@ class SelvageSite(Site):
             assert "capturing" in line.lower(), line
 
     def _captured_port(self, plan):
-        return manifest.peer_port(plan) if plan.case.peer_is_workload else self._workload_port(plan)
+        return manifest.peer_port(plan) if plan.case.peer_is_workload else manifest.workload_port(plan)
 
     def _stop_captures(self):
         """Hosts keep capturing for a few seconds after the client has gone."""

@@ -14,7 +14,8 @@ SERVICES = {
     "lost-syn": ("tcp", 5), "lost-reply": ("tcp", 6), "shared-port": ("tcp", 7), "shared-port-busy": ("tcp", 8),
     "closed-port": ("tcp", 9), "filtered": ("tcp", FILTERED),
     "shared-port-udp": ("udp", 0), "one-way": ("udp", 1), "without-df": ("udp", 2), "with-df": ("udp", 3),
-    "port-unreachable": ("udp", 4), "client-gone": ("udp", 5), "ttl": ("udp", 6), "filtered-udp": ("udp", FILTERED),
+    "port-unreachable": ("udp", 4), "client-gone": ("udp", 5), "ttl": ("udp", 6), "own-port": ("udp", 7),
+    "filtered-udp": ("udp", FILTERED),
 }
 
 
@@ -34,6 +35,7 @@ class Plan:
     def __init__(self, case, number):
         self.case, self.number = case, number
         self.tenant = f"t{number}"
+        self.workload_name = f"workload-{number}"
         self.family = case.family
         self.prefix_length = 24 if case.family == 4 else 64
         self.first_port = 10_000 + 100 * number
@@ -75,7 +77,7 @@ class Plan:
 
     def external(self, index):
         """An address of a VIP or NAT rule, in a network that the peer can reach."""
-        if self.case.shares_nic or self.case.path == "lan-vip":
+        if self.case.shares_nic or self.case.path == "lan-vip" or self.case.peer == "provider-link":
             return self.on_lan(index)
         return self.inner(96, index) if self.case.peer_is_workload else self.public(index)
 

@@ -6,8 +6,6 @@ import subprocess
 from harness.lan import sh
 from hosts import Place
 
-from parity.cases import WORKLOAD_MTU
-
 
 @dataclasses.dataclass
 class Ends:
@@ -22,6 +20,7 @@ class Site:
 
     def __init__(self, plans):
         self.plans = plans
+        self.underlay_mtu, self.overlay_mtu = plans[0].case.underlay_mtu, plans[0].case.overlay_mtu
         self.workloads, self.peers = {}, {}
         self._places = []
 
@@ -44,7 +43,7 @@ class Site:
     def new_workload(self, plan, network, address, host, interface):
         """A namespace behind a veth pair. Both ends have the overlay's MTU, as with the container plugins."""
         place = self.new_place()
-        connect(place, host, interface, WORKLOAD_MTU)
+        connect(place, host, interface, self.overlay_mtu)
         configure(place, plan, [address], plan.inner(network, 1))
         return place
 

@@ -184,6 +184,26 @@ async def one_way(service):
     yield "ok"
 
 
+@traffic("own-port")
+async def own_port(service):
+    """Both ends have fixed ports, as in SIP or WireGuard. Each must see the other's port throughout, whoever speaks first."""
+    async def source_port(name, sender, destination, receiver):
+        async with step(name):
+            sender.sendto(b"hello", destination)
+            return (await service.loop.sock_recvfrom(receiver, 100))[1][1]
+
+    if service.case.first == "client":
+        return "ok"
+    # The chains of a case allow these numbers. The second session is a new one.
+    client_port = service.plan.server_port + 10 + service.event.has_ended
+    server, client = service.server(), service.client(client_port)
+    seen = []
+    for _ in range(2):
+        seen.append(await source_port("server's datagram", server, (service.plan.peer_addresses[0], client_port), client))
+        seen.append(await source_port("client's datagram", client, service.destination(), server))
+    return "ok" if seen == [service.destination()[1], client_port] * 2 else "a source port has changed"
+
+
 def payload(service, size):
     return pattern(size - service.plan.pick(20, 40) - 8)
 
