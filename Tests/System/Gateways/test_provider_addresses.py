@@ -9,7 +9,18 @@ from itertools import product
 
 import pytest
 from cluster import SLOWNESS, Refused
-from harness.lan import FAR, ROUTER, answers, ask, connect, host_address, say, serve, sh, socket_at
+from harness.lan import (
+    FAR,
+    ROUTER,
+    answers,
+    ask,
+    connect,
+    host_address,
+    say,
+    serve,
+    sh,
+    socket_at,
+)
 from harness.provider_site import ON_LINK, ROUTED, ProviderSite, on_link, routed
 from harness.shop import TCP, UDP, VM, both, restart, subnets, upcalls
 from harness.waiting import wait_until
@@ -152,8 +163,7 @@ def test_trace_and_reach_know_provider_addresses(lan):
     assert verdict("outside", on_link(5, 4), "tcp", "80")[0] == "drop"
     for vm in site.public:
         assert "8080" in lan.ask("n1", "reach", "outside", vm.name)
-    with pytest.raises(Refused):
-        lan.ask("n1", "reach", "outside", "inner")
+    assert "8080" not in lan.ask("n1", "reach", "outside", "inner")
 
 
 def test_the_router_reports_a_small_mtu_from_an_address_that_the_provider_accepts(lan):

@@ -12,7 +12,13 @@ from harness.stalls import cpu_starvation, paused_nodes, total_loss
 from harness.waiting import wait_until
 
 from parity import manifest
-from parity.cases import ENTRY_HOST, REMOTE_HOST, SPARE_HOST, STALL_EVENTS, TUNNEL_OVERHEAD
+from parity.cases import (
+    ENTRY_HOST,
+    REMOTE_HOST,
+    SPARE_HOST,
+    STALL_EVENTS,
+    TUNNEL_OVERHEAD,
+)
 from parity.plan import SERVICES
 from parity.site import Site
 

@@ -153,8 +153,9 @@ private final class OutsideRouter: Sendable {
 
     private func configuration(hasLiveness: Bool) -> String {
         let tag = isShuttingDown ? " { bgp_community.add((65535, 0)); }" : ""
+        // Once this wait is over, BIRD tells new sessions that it has lost its routes.
         let head = [
-            "router id 100.64.1.1;", "graceful restart wait 1;", "protocol device {}",
+            "router id 100.64.1.1;", "graceful restart wait \(TestEnvironment.deadlineSeconds);", "protocol device {}",
             "protocol static { ipv4; route \(Self.routes[0]) blackhole\(tag); }",
             "protocol static { ipv6; route \(Self.routes[1]) blackhole\(tag); }",
         ]

@@ -117,7 +117,9 @@ import Wire
         let before = plan.network.rules
         try connect("c2", ["bridge": "t/web", "published": [["port": "8080", "target": "80"]]])
         #expect(before.script(after: nil).contains("36383 : 46383") && before.script(after: before).isEmpty)
-        #expect((1..<2000).contains(plan.network.rules.script(after: before).utf8.count))
+        let update = plan.network.rules.script(after: before)
+        #expect(update.contains("8080") && !update.contains("36383 : 46383") && !update.contains("46383 : 36383"))
+        #expect(update.utf8.count < before.script(after: nil).utf8.count / 100)
     }
 
     @Test mutating func `machines get no source port that is published`() throws {

@@ -224,8 +224,8 @@ struct TranslationModel {
         var wish: ([IPAddress], PortRange)?
         switch rule?.action {
         case .source(let target)?:
-            wish = ((0..<target.count).map(target.address), target.ports ?? .translation)
-        case .masquerade(let ports)?: wish = ([address(of: out)], ports ?? .translation)
+            wish = ((0..<target.count).map(target.address), target.ports ?? defaultPorts(for: real))
+        case .masquerade(let ports)?: wish = ([address(of: out)], ports ?? defaultPorts(for: real))
         default: break
         }
         guard wish != nil || isRedirected else { return result(sent) }
@@ -257,6 +257,16 @@ struct TranslationModel {
         guard hasPorts else { return .dropped }
         remember(inner)
         return .masked(out, sent, wish.0, wish.1)
+    }
+
+    /// SNAT may keep a privileged source port if a rule forwards this peer's requests to the workload.
+    private func defaultPorts(for tuple: ConnectionTuple) -> PortRange {
+        let isForwarded = translation.rules.contains { rule in
+            guard case .destination(let target) = rule.action, target.first == tuple.source else { return false }
+            guard let sources = rule.condition.sources, !sources.isInverted else { return true }
+            return sources.value.contains { $0.contains(tuple.destination) }
+        }
+        return isForwarded ? PortRange(1, .max) : .translation
     }
 
     /// Whether the bridge between a client and a server brings the answers to the router, so that the server may see who asks.

@@ -16,6 +16,8 @@ package struct ForwardedPorts {
         package var offset: UInt16 = 0
         /// The addresses that a DNAT rule forwards. `nil` for a published port, which the host translates.
         package var external: Prefix?
+        /// The peers whose requests the rule forwards. Another rule may give the port to another workload for other peers.
+        package var peers: Prefix?
     }
 
     /// Rules with more combinations of addresses and port ranges keep only their first ones.
@@ -60,11 +62,14 @@ package struct ForwardedPorts {
         }
         // Of several external ports that lead to one, the workload gets its own number.
         let ordered = pairs.filter { $0.offset == 0 } + pairs.filter { $0.offset != 0 }
+        let sources: [Prefix?] = condition.sources.flatMap { $0.isInverted ? nil : $0.value.sorted() } ?? [nil]
         let all = addresses.lazy.flatMap { address in
-            ordered.lazy.map {
-                Entry(
-                    server: target.first, ipProtocol: condition.ipProtocol?.value, ports: $0.ports, offset: $0.offset,
-                    external: address)
+            sources.lazy.flatMap { peers in
+                ordered.lazy.map {
+                    Entry(
+                        server: target.first, ipProtocol: condition.ipProtocol?.value, ports: $0.ports,
+                        offset: $0.offset, external: address, peers: peers)
+                }
             }
         }
         return Array(all.prefix(entriesPerRule))

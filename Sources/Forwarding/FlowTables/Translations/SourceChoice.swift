@@ -133,7 +133,7 @@ extension TranslationTable {
             shared = own
         }
         let total = blocks.count * PortBlock.size
-        let start = Int(truncatingIfNeeded: mix(request.tuple.hash(seed), 0x9e37_79b9_7f4a_7c15) >> 33) % total
+        var start = Int(truncatingIfNeeded: mix(request.tuple.hash(seed), 0x9e37_79b9_7f4a_7c15) >> 33) % total
         for step in 0..<min(total, SourceRequest.probes) {
             let place = (start + step) % total
             let port = Int(blocks[place / PortBlock.size]) * PortBlock.size + place % PortBlock.size
@@ -142,6 +142,8 @@ extension TranslationTable {
             guard isFree(reply, zone: request.zone) else { continue }
             if request.isReserved(port) {
                 reserved = port
+                // A forwarded range may be longer than the search. Steps by the golden ratio spread over all blocks.
+                if total > SourceRequest.probes { start += total * 618 / 1000 }
                 continue
             }
             // Another source has this port toward other remote ends. It is free here, but may be taken toward the next destination.

@@ -18,6 +18,10 @@ extension Simulator {
             guard let external = entry.external, readPort(tuple.sourcePort, isSource: true, in: entry.ports),
                 let address = (0..<request.count).lazy.map(request.first.advanced).first(where: external.contains)
             else { continue }
+            if let peers = entry.peers {
+                verdict.mask.includeDestination(prefix: peers.length)
+                guard peers.contains(tuple.destination) else { continue }
+            }
             let port = tuple.sourcePort &+ entry.offset
             // The default range leaves out well-known ports such as IKE's. A rule's own range is binding.
             if request.ports == .translation || request.ports.contains(port) { return (address, port) }
