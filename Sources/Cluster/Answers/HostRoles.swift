@@ -4,7 +4,7 @@
 package struct HostRoles: Codable, Sendable {
     /// One duty of a host.
     package struct Role: Codable, Sendable, Equatable {
-        /// `vip`, `uplink`, `segment`, `gateway port`, `health checks` or `leadership`.
+        /// `vip`, `uplink`, `segment`, `gateway port`, `provider address`, `health checks` or `leadership`.
         package var kind: String
         package var name: String
         /// Whether a host that isn't drained can take it.

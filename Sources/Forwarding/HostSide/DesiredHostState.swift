@@ -26,6 +26,10 @@ package struct DesiredHostState: Sendable, Equatable {
         var frontends: [Frontend] = []
         /// The provider addresses at this host.
         var providerRanges: [Prefix] = []
+        /// Those of them that the router's NAT, VIPs and ports use, in order.
+        var usedProviderAddresses: [IPAddress] = []
+        /// The router's provider addresses whose host is no node with tunnels.
+        var orphanedRanges: [ProviderRange] = []
         var pods: PodNetwork?
         /// The addresses of the pods on this host, in order.
         var localPods: [IPAddress] = []
@@ -147,6 +151,13 @@ package struct DesiredHostState: Sendable, Equatable {
             addresses: Transit.families.flatMap { family in sources.filter { $0.family == family }.prefix(2) },
             routed: router.bgp == nil ? known : Transit.families.map(Prefix.all))
         egress.providerRanges = ranges
+        egress.orphanedRanges = router.providerRanges.filter { !topology.forwards($0.host) }
+        if !ranges.isEmpty {
+            let bridges = topology.ports.linked(of: router.path).compactMap { $0.peer?.device }
+            let held = bridges.flatMap(topology.ports(of:)).flatMap(\.addresses) + own
+            egress.usedProviderAddresses = router.translation.answered.union(held.map(\.address))
+                .filter { address in ranges.contains { $0.contains(address) } }.sorted()
+        }
         egress.pods = topology.podNetwork(behind: router.path, on: host)
         if let bridge = egress.pods?.bridge {
             egress.localPods = topology.ports(on: host) {

@@ -12,7 +12,7 @@ package struct ProviderProxy: Sendable, Equatable {
     package var networks: [Prefix]
     /// Addresses within ``networks`` that belong to hosts or gateways.
     package var except: Set<IPAddress>
-    /// Addresses in the NIC's own subnets, which the host also announces, in case another host has had them.
+    /// Those in use in the NIC's own subnets. The host also announces them, in case another host has had them.
     package var announced: [IPAddress]
 }
 
@@ -21,9 +21,6 @@ package struct ProviderProxy: Sendable, Equatable {
 ///
 /// A provider's range often includes the host's own address and its gateway. These, and other hosts' addresses, stay outside.
 extension HostPlan {
-    /// Larger ranges are only answered for.
-    private static let maxAnnouncedBits = 8
-
     private var providerLinks: [(ranges: [Prefix], id: EgressID)] {
         egresses.compactMap { $0.egress.providerRanges.isEmpty ? nil : ($0.egress.providerRanges, $0.number) }
     }
@@ -44,6 +41,7 @@ extension HostPlan {
         for (ranges, id) in providerLinks {
             for range in ranges { network.routed[range] = id }
         }
+        addProviderIssues()
         if network.routed.isEmpty { return }
         for link in state.links where link.mac ?? .zero != .zero && !link.has(.noARP) && !link.name.hasPrefix("sel-") {
             let subnets = state.addresses[link.name, default: []].map(\.network)
@@ -54,13 +52,35 @@ extension HostPlan {
                     [$0.address, $0.last]
                 }
                 let except = infrastructure(in: ranges).union(unusable)
-                let announced = ranges.filter {
-                    family.width - $0.length <= Self.maxAnnouncedBits && subnets.contains(where: $0.overlaps)
-                }.flatMap { range in (0..<1 << (family.width - range.length)).map(range.address.advanced) }
+                let announced = egresses.flatMap(\.egress.usedProviderAddresses).filter { address in
+                    address.family == family && !except.contains(address) && subnets.contains { $0.contains(address) }
+                }
                 proxies.append(
                     ProviderProxy(
                         link: link, family: family, networks: ranges, except: except,
-                        announced: Array(announced.filter { !except.contains($0) }.prefix(VIPReadiness.maxAddresses))))
+                        announced: Array(announced.prefix(VIPReadiness.maxAddresses))))
+            }
+        }
+    }
+
+    private mutating func addProviderIssues() {
+        for (egress, _) in egresses {
+            if let range = egress.orphanedRanges.first {
+                issues.append(
+                    Issue(
+                        subject: "\(egress.bound) host",
+                        cause: "provider address \(range.network) of \(egress.router) doesn't work: "
+                            + "its host \(range.host) isn't a node with tunnels",
+                        remedy: "name one of selvage get hosts in the router's providerAddresses"))
+            }
+            let taken = infrastructure(in: egress.providerRanges)
+            if let address = egress.usedProviderAddresses.first(where: taken.contains) {
+                issues.append(
+                    Issue(
+                        subject: "\(egress.bound) address",
+                        cause: "provider address \(address) of \(egress.router) doesn't work: "
+                            + "it belongs to a host or to its gateway",
+                        remedy: "find its user with selvage find \(address), and give that another address"))
             }
         }
     }

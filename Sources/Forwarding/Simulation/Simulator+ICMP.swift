@@ -66,6 +66,15 @@ extension Simulator {
     /// Restores the header that the last router received.
     private mutating func returnToLastRouter() { (key, current.queryID) = (current.arrivalKey, current.arrivalID) }
 
+    /// Restores the header for an error or a reset, and returns the router port that sends it. That is usually the given one. But
+    /// later routers see an entry's reply without its NAT, and have no route to its source.
+    private mutating func returnToReportingRouter(_ index: Int32) -> Int32 {
+        returnToLastRouter()
+        guard let first = assumed?.portBeforeNAT else { return index }
+        key = replyBeforeNAT
+        return first
+    }
+
     /// Sends a frame out of the port where the packet came in, with the packet's tag.
     private mutating func sendBack(_ frame: [UInt8], _ kind: GeneratedPacket.Kind) {
         let tag = original.vlanTCI & 0x0fff
@@ -89,8 +98,7 @@ extension Simulator {
         }
         guard !current.isFlooding, deservesError(packet) else { return }
         if isRouter || current.lastRouterPort >= 0 {
-            returnToLastRouter()
-            let from = isRouter ? index : current.lastRouterPort
+            let from = returnToReportingRouter(isRouter ? index : current.lastRouterPort)
             guard
                 let frame = resetFrame(
                     key, from: portRecords[Int(from)].mac, to: key.etherSource, packet)
@@ -112,7 +120,7 @@ extension Simulator {
     ) {
         // Each such packet gets its own error, within the limits that the caller enforces.
         verdict.isCacheable = false
-        returnToLastRouter()
+        let index = returnToReportingRouter(index)
         let isV6 = key.etherType == EtherType.ipv6
         // "Packet too big" is the only error that may answer multicast (RFC 4443 section 2.4 e.3), which isn't routed here.
         guard !current.isFlooding, deservesError(packet), let source = errorSource(index, isV6 ? .ipv6 : .ipv4) else {

@@ -110,6 +110,8 @@ package struct Simulator: ~Copyable {
     let scratch: UnsafeMutablePointer<UInt64>
     /// See `Simulator+Tracking.swift`.
     var assumed: Assumption?
+    /// The header at ``Assumption/portBeforeNAT``.
+    var replyBeforeNAT = FlowKey()
     /// Whether a trace has to choose among equal routes as the fast path does.
     var tracesSpreadRoute = false
     var avoidedHosts = AvoidedHosts.unreachable

@@ -35,7 +35,13 @@ extension Form<Prefix> {
     package static let network = described("a network", parse: parseNetwork).matching(networkPattern)
     /// A network, or an address as a network of one.
     package static let addressOrNetwork = described("an address or network") { text in
-        try IPAddress(text).map { Prefix($0, length: $0.family.width) } ?? parseNetwork(text)
+        if let address = IPAddress(text) { return Prefix(address, length: address.family.width) }
+        if let written = try? InterfaceAddress(parsing: text), written.address != written.network.address {
+            throw Mistake(
+                "has bits set past its length: the network is \(written.network)",
+                "write \(written.address) for this one address, or write \(written.network) for all of them")
+        }
+        return try parseNetwork(text)
     }.matching("\(addressPattern)|\(networkPattern)")
 
     package static func parseNetwork(_ text: String) throws -> Prefix {

@@ -32,7 +32,7 @@ struct TraceCommand: ReportingCommand {
     @Argument(
         help: """
             The ingress port, as tenant/device/port or a unique suffix. Use outside for external traffic to a \
-            published port.
+            published port or a provider address.
             """,
         completion: .ports
     ) var port: String

@@ -81,6 +81,13 @@ def test_round(lan, number):
         pytest.xfail("; ".join(sorted(defect.name for defect in shown)))
 
 
+@mark.skipif(bool(REPLAYED), reason="replays another case")
+def test_replies_behind_nat_learn_the_mtu_of_a_providers_uplink(lan):
+    kinds = [("floating", 6, "remote"), ("router-vip", 4, "local"), ("vip-object", 4, "remote"), ("dnat", 6, "local")]
+    cases = [Case(path, "uplink", family, placement, size=1500, underlay_mtu=9000, nic_mtu=1450) for path, family, placement in kinds]
+    assert not check(compare_with_linux(lan, cases))
+
+
 class TestTheComparison:
     __test__ = not REPLAYED
 

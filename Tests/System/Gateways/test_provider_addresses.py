@@ -21,7 +21,7 @@ from harness.lan import (
     sh,
     socket_at,
 )
-from harness.provider_site import ON_LINK, ROUTED, ProviderSite, on_link, routed
+from harness.provider_site import ON_LINK, ROUTED, ProviderSite, assign, on_link, routed
 from harness.shop import TCP, UDP, VM, both, restart, subnets, upcalls
 from harness.waiting import wait_until
 from pytest import mark, param
@@ -128,6 +128,34 @@ def test_only_an_operator_grants_addresses(lan, work):
         apply_as_tenant()
 
 
+def test_status_and_drain_name_provider_addresses_at_risk(lan):
+    site = ProviderSite(lan)
+    forecast = subprocess.run([lan.binary, "drain", "n1", "--dry-run", "--socket", lan.socket("n1")], capture_output=True, text=True, check=False)
+    assert f"remains: provider address {ROUTED[4]}" in forecast.stdout
+    site.router["floating"][host_address(2, 6)] = site.inner.addresses[6]
+    site.apply()
+    lan.alarm("n1", "outside", f"{host_address(2, 6)} of shop/gw doesn't work: it belongs to a host")
+    del site.router["floating"][host_address(2, 6)]
+    site.router["providerAddresses"][0]["host"] = "n9"
+    site.apply()
+    lan.alarm("n1", "outside", "its host n9 isn't a node")
+    site.move_to("n1")
+    lan.calm("n1", "outside")
+    lan.ask("n1", "remove", "router", "shop/gw", "providerAddresses", f"network={ROUTED[4]}")
+    wait_until(lambda: not ask(lan.far, routed(2, 4), 8080), "the end of the grant")
+
+
+def test_the_provider_learns_at_once_that_addresses_on_its_link_have_moved(lan):
+    site = ProviderSite(lan)
+    check_both_directions(site)
+    assign(lan, "n2")
+    site.router["providerAddresses"][0]["host"] = "n2"
+    site.apply()
+    mac = sh(lan.places["n2"], "ip -brief link show eth0").split()[2]
+    for family in FAMILIES:
+        wait_until(lambda family=family: mac in sh(lan.router, f"ip neighbor show {on_link(1, family)}"), "the new MAC in the provider's cache")
+
+
 def test_nat_rules_and_vips_use_provider_addresses(lan):
     site = ProviderSite(lan, security="web")
     site.tenants["shop"]["pools"] = {"www": {"members": list(site.inner.addresses.values())}}
@@ -135,7 +163,7 @@ def test_nat_rules_and_vips_use_provider_addresses(lan):
     site.router["nat"] = [
         rule for family, own in site.inner.addresses.items() for rule in [
             *both(destination=on_link(4, family), destinationPort=80, action=f"dnat {own} port 8080"),
-            {"source": own, "action": f"snat {on_link(4, family)}"}]]
+            {"source": own, "notDestination": subnets(1), "action": f"snat {on_link(4, family)}"}]]
     site.router["publish"] = [*both(port=81, to="public/far", target=8080), *both(port=82, to="b1/far-nat", target=8080)]
     site.apply()
     for family, kind in product(FAMILIES, (TCP, UDP)):

@@ -54,7 +54,9 @@ class LinuxSite(Site):
         commands = []
         for network in 1, 2:
             bridge = f"br{plan.number}-{network}"
-            commands += [f"ip link add {bridge} mtu {self.overlay_mtu} up type bridge", add_address(plan, plan.inner(network, 1), bridge)]
+            # br_netfilter takes 1500 as a bridge's limit for fragments, until the MTU is changed.
+            commands += [f"ip link add {bridge} up type bridge", f"ip link set {bridge} mtu {self.overlay_mtu}"]
+            commands.append(add_address(plan, plan.inner(network, 1), bridge))
         self.workloads[plan] = self.new_workload(plan, 1, plan.workload, self.box, f"workload{plan.number}")
         commands.append(f"ip link set workload{plan.number} master br{plan.number}-1")
         if case.peer_is_workload:

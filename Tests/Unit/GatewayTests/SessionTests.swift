@@ -49,7 +49,10 @@ import Wire
         #expect(hasFailed, "\(uplink.status())")
         // Without BFD this time: a daemon that ends ends that, too, and the neighbor may read it before the word of BGP.
         try neighbor.start(hasLiveness: false)
-        let isBack = eventually { knows(1) && uplink.status().peers.allSatisfy { $0.state == "established" } }
+        let isBack = eventually {
+            knows(1) && neighbor.peers.map(\.announced) == [1, 1]
+                && uplink.status().peers.allSatisfy { $0.state == "established" }
+        }
         #expect(isBack, "\(uplink.status()) \(neighbor.peers)")
         news.withLock { news in #expect(news.allSatisfy { !$0.route.gateways.isEmpty }, "\(news)") }
 

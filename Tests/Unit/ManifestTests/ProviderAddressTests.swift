@@ -14,6 +14,7 @@ import Testing
             "list each address once"
         ),
         ("outside: hosts, providerAddresses: [{ network: 10.9.0.0/24 }]", "host"),
+        ("outside: hosts, providerAddresses: [{ network: 10.9.0.65/26, host: h1 }]", "write 10.9.0.65 for this one"),
         ("providerAddresses: [{ network: 10.9.0.0/24, host: h1 }]", "add outside: hosts"),
         ("outside: hosts, floating: { 203.0.113.2: 10.0.1.11 }", "add it to providerAddresses"),
     ])

@@ -40,7 +40,11 @@ extension Simulator {
         let tuple = key.tuple
         current.translating.tuple = tuple
         guard assumed?.role == .reply else { return }
-        if assumed?.copiesBeforeNAT == nil { assumed?.copiesBeforeNAT = verdict.copies.count }
+        if assumed?.copiesBeforeNAT == nil {
+            assumed?.copiesBeforeNAT = verdict.copies.count
+            assumed?.portBeforeNAT = place.inPort
+            replyBeforeNAT = current.arrivalKey
+        }
         let original =
             assumed?.translations.map { $0.first { $0.zone == place.device && $0.reply == tuple }?.original }
             ?? tuple.reversed

@@ -127,6 +127,8 @@ struct Assumption {
     var isServerRemoved = false
     /// For replies: the number of mirror copies before the first router that might translate them.
     var copiesBeforeNAT: Int?
+    /// The port by which they entered that router.
+    var portBeforeNAT: Int32?
 
     /// Whether no packet is sent by the verdict, so that the MAC of an edge's next hop may be unknown.
     var needsOnlyPath: Bool { translated != nil || isUnconfirmed && role == .request }

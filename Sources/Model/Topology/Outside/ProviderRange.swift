@@ -13,7 +13,7 @@ package struct ProviderRange: Record, Hashable {
     package static let blank = ProviderRange()
     package static let fields: [Field] = [
         Field("network", \.network, .addressOrNetwork, "Address or network. A list creates one entry per item")
-            .required(),
+            .required().identifyingItem(),
         Field("host", \.host, .name, "The host to which the provider has assigned it").required(),
     ]
 

@@ -20,6 +20,9 @@ extension NodeReports {
             let canMove = topology.hasSuccessor(among: carrying[path] ?? [], for: agent.host)
             roles.append(.init(kind: "segment", name: "\(path)", canMove: canMove))
         }
+        for range in topology.outsideRouters.flatMap(\.providerRanges) where range.host == agent.host {
+            roles.append(.init(kind: "provider address", name: "\(range.network)", canMove: false))
+        }
         let hasOtherHost = topology.hosts.keys.contains {
             $0 != agent.host && topology.forwards($0) && !topology.isDrained($0) && agent.canReach(host: $0)
         }
