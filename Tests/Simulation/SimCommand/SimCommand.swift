@@ -3,6 +3,7 @@ import ArgumentParser
 import ClusterSimulation
 import Consensus
 import Encryption
+import FoundationEssentials
 import Glibc
 
 /// Lives of simulated clusters, one a seed.
@@ -45,6 +46,10 @@ struct SimCommand: AsyncParsableCommand {
         false
     @Flag(help: "With --tracking: paused and starved nodes, and brief total loss.") var stalls = false
 
+    @Option(help: "Perform a file of Tests/Simulation/Scenarios.") var scenario: String?
+    @Flag(help: "With --tracking and --replay, or --scenario: print a short scenario that fails too.") var shrink =
+        false
+
     private var watched: (client: Int, port: UInt16)? {
         let parts = watch?.split(separator: ":") ?? []
         guard parts.count == 2, let client = Int(parts[0]), let port = UInt16(parts[1]) else { return nil }
@@ -54,15 +59,34 @@ struct SimCommand: AsyncParsableCommand {
     /// What a life came to.
     typealias Outcome = (violation: String?, counts: [String: Int])
 
+    private func trackingWorld(_ seed: UInt64, _ faults: [String], tells: Bool) -> TrackingWorld {
+        let world = TrackingWorld(
+            seed: seed, bug: faults.first.flatMap(TrackingWorld.Bug.init), hasEdges: edges,
+            watchedPort: watch.flatMap { UInt16($0) }, say: tells ? { print($0) } : nil)
+        (world.isDense, world.hasStalls) = (dense, stalls)
+        return world
+    }
+
+    /// Prints the shortest scenario that it finds for the failure of a seed or of a file.
+    private func printShrunk() throws {
+        var long = try scenario.map(Self.readScenario)
+        if tracking, let replay, case let world = trackingWorld(replay, [], tells: false), world.live() != nil {
+            long = world.scenario
+        }
+        guard let short = long.flatMap(ScenarioShrinker.shrink) else {
+            throw ValidationError("--shrink needs --tracking with --replay, or --scenario, and a packet that fails")
+        }
+        print(short)
+    }
+
+    private static func readScenario(_ path: String) throws -> Scenario {
+        Scenario(try String(contentsOfFile: path, encoding: .utf8))
+    }
+
     private func live(_ seed: UInt64, _ faults: [String], tells: Bool = false) -> Outcome {
         let say: @Sendable (String) -> Void = { if tells { print($0) } }
         if tracking {
-            let bug = faults.first.flatMap(TrackingWorld.Bug.init)
-            let world = TrackingWorld(
-                seed: seed, bug: bug, hasEdges: edges, isTelling: tells, say: say)
-            world.isDense = dense
-            world.hasStalls = stalls
-            world.watchedPort = watch.flatMap { UInt16($0) }
+            let world = trackingWorld(seed, faults, tells: tells)
             return (world.live(), world.counts)
         }
         if keys {
@@ -87,6 +111,13 @@ struct SimCommand: AsyncParsableCommand {
             execv("/proc/self/exe", &arguments)
         }
         if let file = growth.grow { return try growth.run(file, size: count) }
+        if shrink { return try printShrunk() }
+        if let scenario {
+            let failure = try Self.readScenario(scenario).check(watching: watch.flatMap { UInt16($0) }) { print($0) }
+            print(failure.map { "failed: \($0)" } ?? "all is well")
+            if failure != nil { throw ExitCode(1) }
+            return
+        }
         if let packets { return try PacketRun(kind: packets, count: count).run() }
         if scale {
             try Scale(hosts: hosts ?? 1000, rate: rate, seconds: seconds, loss: loss, connections: connections).run()

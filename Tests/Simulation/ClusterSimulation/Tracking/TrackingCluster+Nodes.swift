@@ -13,12 +13,15 @@ import Wire
 /// What a node's services do around its packet thread and collector.
 extension TrackingCluster {
     /// How a node goes away.
-    enum Outage: CaseIterable {
+    enum Outage: String, CaseIterable {
         /// The kernel datapath keeps its flows and entries. The node is stopped, or killed.
-        case kernelStop, kernelCrash
+        case kernelStop = "kernel-stop"
+        case kernelCrash = "kernel-crash"
         /// The userspace datapath's stand-in forwards until the next node starts with an empty table.
-        case userspaceStop
-        case userspaceCrash
+        case userspaceStop = "userspace-stop"
+        case userspaceCrash = "userspace-crash"
+
+        var isCrash: Bool { self == .kernelCrash || self == .userspaceCrash }
     }
 
     private var peers: [String: PeerID] { Dictionary(uniqueKeysWithValues: hosts.map { ($0.name, $0.id) }) }
@@ -27,7 +30,7 @@ extension TrackingCluster {
     func interrupt(_ host: FlowHost, by outage: Outage, milliseconds: UInt64) {
         guard let node = host.node else { return }
         host.journal = nil
-        if outage == .kernelStop || outage == .userspaceStop {
+        if !outage.isCrash {
             let losesCounters = outage == .userspaceStop && host.datapath.tracker.retire()
             node.thread.post(.reportUse(nil))
             node.thread.wake(host.datapath)
@@ -177,137 +180,11 @@ extension TrackingCluster {
         }
     }
 
-    private func entry(_ tuple: ConnectionTuple, at client: PortPath) -> DatapathConnection? {
-        guard let host = host(of: client), let zone = timers[host.number]?.scope.zones[.port(client)] else {
-            return nil
-        }
-        return host.datapath.tracker.find(tuple, in: zone, now: now)
-    }
-
     /// Whether an entry at a client's port owns a connection.
     func hasEntry(_ tuple: ConnectionTuple, at client: PortPath) -> Bool {
-        entry(tuple, at: client)?.label.isReservation == false
-    }
-
-    /// Whether a host has written a live record of another connection with one of these tuples. That connection has ended, which
-    /// only the host's entries tell so far.
-    func hasRecord(by host: FlowHost, contradicting tuple: ConnectionTuple, _ seen: ConnectionTuple) -> Bool {
-        hosts.compactMap(\.node?.table).contains { table in
-            !table.records { key, record in
-                record.host == .host(host.name) && !record.phase.hasEnded
-                    && (key.tuple == tuple) != (record.delivered == seen)
-            }.isEmpty
-        }
-    }
-
-    /// The tuples at their servers of the live records that a host has written for a client's tuple.
-    func recordedDeliveries(of tuple: ConnectionTuple, by host: FlowHost) -> Set<ConnectionTuple> {
-        let records = hosts.compactMap(\.node?.table).flatMap { table in
-            table.records { key, record in
-                key.tuple == tuple && record.host == .host(host.name) && !record.phase.hasEnded
-            }
-        }
-        return Set(records.map(\.value.delivered))
-    }
-
-    /// Whether a host has rows of a connection that no other host has yet, while those may have an earlier version.
-    ///
-    /// - Parameter seen: its requests as the server gets them.
-    func hasSoleVersion(_ host: FlowHost, of seen: ConnectionTuple) -> Bool {
-        func newestStamp(on host: FlowHost) -> RowStamp {
-            guard let table = host.node?.table else { return .none }
-            let stamps =
-                table.translations(limit: .max) { $0.reply == seen.reversed }.map(\.stamp)
-                + table.connections(limit: .max) { $0.tuple == seen }.map(\.stamp)
-            return stamps.max() ?? .none
-        }
-        let own = newestStamp(on: host)
-        return hosts.allSatisfy { $0 === host || newestStamp(on: $0) < own }
-    }
-
-    /// The last use of a connection's rows that any host but these knows of.
-    func lastUse(of seen: ConnectionTuple, outside lost: [FlowHost]) -> UInt64? {
-        hosts.filter { host in !lost.contains { $0 === host } }.compactMap(\.node?.table).flatMap { table in
-            table.translations(limit: .max) { $0.reply == seen.reversed }.map(\.life.used)
-                + table.connections(limit: .max) { $0.tuple == seen }.map(\.life.used)
-        }.max()
-    }
-
-    /// Whether any host has a record of the entry at a client's port. Another edge's record may be that of a predecessor.
-    func hasRecord(of tuple: ConnectionTuple, ownedBy client: PortPath) -> Bool {
-        guard let fabric = host(of: client).flatMap({ timers[$0.number]?.fabric }), let port = fabric.port(client)
-        else { return false }
-        let key = EntryKey(owner: fabric.trackingID(of: port), tuple)
-        return hosts.contains { $0.node?.table.record(key) != nil }
-    }
-
-    /// Whether the record of a client's entry has another phase than the entry, on any host.
-    func hasLaggingRecord(of tuple: ConnectionTuple, at client: PortPath) -> Bool {
-        guard let entry = entry(tuple, at: client) else { return false }
-        return hosts.compactMap(\.node?.table).contains { table in
-            !table.records { key, record in key.tuple == tuple && record.phase != entry.phase }.isEmpty
-        }
-    }
-
-    /// Whether a table outside these hosts describes a connection.
-    ///
-    /// - Parameters:
-    ///   - arrival: its server, and its requests there.
-    ///   - isEstablished: whether rows count only if they know of the handshake, or of a UDP reply.
-    func hasCopy(
-        of tuple: ConnectionTuple, _ arrival: Arrival, isEntry: Bool, outside lost: [FlowHost],
-        isEstablished: Bool = false
-    ) -> Bool {
-        let (seen, tenant) = (arrival.tuple, arrival.port.device.tenant)
-        let server = topology.ports[arrival.port]?.tunnelKey
-        let devices = Set(
-            topology.bridges.keys.filter { $0.tenant == tenant }.map(Tag.bridge)
-                + topology.routers.keys.filter { $0.tenant == tenant }.map(Tag.router))
-        func leadsToServer(_ record: EntryRecord) -> Bool {
-            record.label.peer == server || record.server == .router(arrival.port.device)
-        }
-        // A later version that is still on its way replaces the copy.
-        let versions = hosts.compactMap(\.node?.table).flatMap { table in
-            table.records { key, record in key.tuple == tuple && record.charged.tenant == .tenant(tenant) }
-        }
-        // A record that has expired at its owner is that of an earlier connection.
-        let current = versions.filter { $0.used + UInt64($0.value.lifetimeSeconds) * FlowWorld.second > now }
-        let newest = Dictionary(grouping: current, by: \.key).values.compactMap { $0.max { $0.stamp < $1.stamp } }
-        if isEntry,
-            !newest.contains(where: {
-                $0.value.isOwnedByEntry && $0.value.delivered == seen && leadsToServer($0.value)
-            })
-        {
+        guard let host = host(of: client), let zone = timers[host.number]?.scope.zones[.port(client)] else {
             return false
         }
-        let tables = hosts.filter { host in !lost.contains { $0 === host } }.compactMap(\.node?.table)
-        if isEntry {
-            // A host that lags may have an equal record of the predecessor, whose end the others know.
-            let copies = tables.flatMap { $0.records { key, _ in key.tuple == tuple } }
-            return Dictionary(grouping: copies, by: \.key).values.contains { versions in
-                guard let record = versions.max(by: { $0.stamp < $1.stamp })?.value else { return false }
-                return record.delivered == seen && record.isOwnedByEntry && leadsToServer(record)
-            }
-        }
-        func describes(_ life: ConnectionLife) -> Bool {
-            !(isEstablished && [.opening, .unanswered].contains(life.phase))
-        }
-        // Two routers may translate it, and some hosts may still have a predecessor's rows.
-        let rows = tables.flatMap {
-            $0.translations(limit: .max) {
-                devices.contains($0.zone) && $0.stamp != .none && ($0.reply == seen.reversed || $0.original == tuple)
-            }
-        }
-        let last = rows.filter { $0.reply == seen.reversed }
-        let stamp = last.map(\.stamp).max()
-        let isTranslated =
-            last.contains { $0.stamp == stamp && !$0.life.isFinished && describes($0.life) }
-            && rows.contains { $0.original == tuple }
-        let plain = tables.flatMap {
-            $0.connections(limit: .max) {
-                devices.contains($0.zone) && $0.tuple == seen && seen == tuple && $0.stamp != .none
-            }
-        }
-        return isTranslated || plain.contains { describes($0.life) }
+        return host.datapath.tracker.find(tuple, in: zone, now: now)?.label.isReservation == false
     }
 }

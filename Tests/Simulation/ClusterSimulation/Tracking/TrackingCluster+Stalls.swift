@@ -10,11 +10,12 @@ import Wire
 
 /// Hosts that are silent for a while, and what BFD tells the nodes about them.
 extension TrackingCluster {
-    enum Stall: CaseIterable {
+    enum Stall: String, CaseIterable {
         /// The node doesn't run. The kernel datapath keeps forwarding, and the userspace datapath doesn't.
-        case kernelPause, userspacePause
+        case kernelPause = "kernel-pause"
+        case userspacePause = "userspace-pause"
         /// The underlay drops all packets from and to the host.
-        case totalLoss
+        case totalLoss = "total-loss"
     }
 
     /// The host that is stalled now.
@@ -52,6 +53,7 @@ extension TrackingCluster {
     func resume() {
         guard let stall = stalled.take(), let node = stall.node else { return }
         (stall.host.node, stall.host.datapath.handler) = (node, node.thread)
+        applyQuotas(stall.host)
         node.thread.wake(stall.host.datapath)
     }
 

@@ -1,7 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 import Agent
-import FlowState
-import TestSupport
 import Topology
 import Wire
 
@@ -16,185 +14,97 @@ extension TrackingWorld {
         // Those that move state come twice as often.
         let kind = pick(Disturbance.allCases + [.move, .outage])
         // Half of them hit an end of a young connection.
-        var machine = pick(machines)
-        if Bool.random(using: &random), let one = connections.last, let server = one.seen?.port {
-            machine = pick([one.client, server])
+        var machine = pick(ports.machines)
+        if Bool.random(using: &random), let last = conversations.last?.connection, let server = last.seen?.port {
+            machine = pick([last.client, server])
         }
-        let host = cluster.host(of: machine) ?? pick(cluster.hosts)
+        let (host, tenant) = ((cluster.host(of: machine) ?? pick(cluster.hosts)).name, machine.device.tenant)
         // A second failure before the first is over may lose both copies of any state.
-        if [.move, .outage, .flush, .partition, .replacement, .burst, .rules].contains(kind) { awaitSteadiness() }
-        counts["\(kind)", default: 0] += 1
-        say("! \(kind): \(host.name), \(machine)")
+        if [.move, .outage, .flush, .partition, .replacement, .burst, .rules].contains(kind) { perform("settle") }
         switch kind {
-        case .pause: cluster.wait(milliseconds: pick(100..<2000))
-        case .silence: cluster.wait(milliseconds: pick([15_000, 45_000, 45_000, 150_000]))
-        case .weather: cluster.loss = pick([(0, 0), (0, 0), (0, 10), (5, 5)])
+        case .pause: perform("wait \(pick(100..<2000))")
+        case .silence: perform("wait \(pick([15_000, 45_000, 45_000, 150_000]))")
+        case .weather: perform("loss \(pick(["0 0", "0 0", "0 10", "5 5"]))")
         case .rules:
-            openPort ^= 1
-            change { $0.securityGroups = TrackingNetwork.topology(open: openPort).securityGroups }
-            awaitSteadiness()
-        case .pool:
-            let pool = DevicePath(tenant: machine.device.tenant, name: "p")
-            let (place, weight) = (pick([0, 1, 3, 4]), pick(0...UInt16(2)))
-            change { $0.pools[pool]?.members[place].weight = weight }
+            change("rules")
+            perform("settle")
+        case .pool: change("weight \(tenant) \(pick([0, 1, 3, 4])) \(pick(0...2))")
         case .burst: if nextPort < 50_000, !isDense { burst() }
-        case .capture: if !machine.isOutside { toggleCapture(at: machine) }
-        case .quota: cluster.countedTenants.formSymmetricDifference([machine.device.tenant])
-        case .replacement: replace(machine)
-        case .move: if !machine.isOutside { rebind(machine, host: pick(cluster.hosts).name) }
-        case .outage: interrupt(host)
-        case .flush:
-            excuseUnreplicated(on: host, outside: [])
-            cluster.flush(host)
-            // The node first restores its zones from its own copies of records, which may be a second old.
-            unsteadyUntil = max(
-                unsteadyUntil, cluster.now + ConnectionCollector.stepInterval + 20 * FlowWorld.millisecond)
-            unnoticedFlush = (
-                host, cluster.now + ConnectionCollector.stepInterval, host.node?.collector.counters.flushes
-            )
-        case .partition: partition(host, evacuating: machine)
+        case .capture: if !machine.isOutside { change(run.capturedPort == nil ? "capture \(machine)" : "capture off") }
+        case .quota: perform("quota \(tenant)")
+        case .replacement: if machine.isGuarded || machine.name == "decoy" { change("replace \(machine)") }
+        case .move: if !machine.isOutside { change("move \(machine) \(pick(cluster.hosts).name)") }
+        case .outage:
+            let outage = pick(TrackingCluster.Outage.allCases)
+            perform(
+                "\(outage.rawValue) \(host) \(pick([0, 100, 800]))" + (hasStalls && outage.isCrash ? " suspected" : ""))
+        case .flush: perform("flush \(host)")
+        case .partition: if !machine.isOutside { change("partition \(host) \(machine)") }
         }
-        tellState()
     }
 
-    /// No stall excuses a connection. A starved node is one that pauses briefly again and again.
+    private func change(_ line: String) { perform("\(line) within=\(pick([0, 5, 40]))") }
+
+    /// A starved node is one that pauses briefly again and again.
     func stall() {
-        awaitSteadiness()
-        let (host, kind) = (pick(cluster.hosts), pick(TrackingCluster.Stall.allCases))
+        perform("settle")
+        let (host, kind) = (pick(cluster.hosts).name, pick(TrackingCluster.Stall.allCases))
         let isStarved = kind != .totalLoss && pick(0..<3) == 0
-        counts[isStarved ? "starvation" : "\(kind)", default: 0] += 1
-        for turn in 0..<(isStarved ? 10 : 1) where violation == nil {
+        for turn in 0..<(isStarved ? 10 : 1) {
             if turn > 0 {
-                if !connections.isEmpty { advance(pick(connections.indices)) }
-                awaitSteadiness()
-                cluster.wait(milliseconds: pick(1..<20))
+                if !conversations.isEmpty { advance(pick(conversations.indices)) }
+                perform("settle")
+                perform("wait \(pick(1..<20))")
             }
-            let milliseconds: UInt64 = isStarved ? pick(20..<400) : pick([500, 500, 3000, 8000])
-            say("! \(kind): \(host.name) for \(milliseconds) ms")
-            cluster.stall(host, by: kind, milliseconds: milliseconds)
-            // Gossip repairs what was lost.
-            unsteadyUntil = max(unsteadyUntil, cluster.now + (milliseconds + 1300) * FlowWorld.millisecond)
+            perform("\(kind.rawValue) \(host) \(isStarved ? pick(20..<400) : pick([500, 500, 3000, 8000]))")
         }
     }
 
-    func awaitSteadiness() {
-        while !cluster.isSteady || cluster.isRestoring || cluster.now < unnoticedFlush?.until ?? 0 {
-            cluster.wait(milliseconds: 10)
-        }
-    }
+    // MARK: - Load
 
-    private func change(_ edit: (inout Topology) -> Void) {
-        cluster.change(within: pick([0, 5, 40]), edit)
-        unsteadyUntil = max(unsteadyUntil, cluster.now + 40 * FlowWorld.millisecond)
-    }
-
-    private func rebind(_ machine: PortPath, host: String?, interface: String? = nil) {
-        guard let host, let interface = interface ?? cluster.topology.ports[machine]?.interface else { return }
-        change { $0.ports[machine]?.attachment = .exterior(host: host, interface: interface) }
-    }
-
-    private func toggleCapture(at machine: PortPath) {
-        capturedPort = capturedPort == nil ? machine : nil
-        change { topology in
-            for path in topology.mirrors.keys { topology.mirrors[path] = nil }
-            guard capturedPort != nil else { return }
-            var mirror = Mirror(
-                path: Captures.mirror(1, at: machine, isInward: false), target: .capture(1, isInward: false))
-            (mirror.sources, mirror.direction) = (["\(machine.device.name)/\(machine.name)"], .out)
-            topology.mirrors[mirror.path] = mirror
-        }
-    }
-
-    private func interrupt(_ host: FlowHost) {
-        let (outage, milliseconds) = (pick(TrackingCluster.Outage.allCases), pick([0, 100, 800] as [UInt64]))
-        say("  \(outage) for \(milliseconds) ms")
-        if outage == .userspaceCrash || outage == .kernelCrash {
-            excuseUnreplicated(on: host, outside: [host], keepsEntries: outage == .kernelCrash)
-        }
-        cluster.interrupt(host, by: outage, milliseconds: milliseconds)
-        if hasStalls, outage == .userspaceCrash || outage == .kernelCrash {
-            let start = cluster.now + milliseconds * FlowWorld.millisecond
-            cluster.suspect(host, until: start, handshake: cluster.delay(), isMutual: false)
-        }
-        // A new node refuses what it can't know until it has compared its tables.
-        unsteadyUntil = max(unsteadyUntil, cluster.now + (milliseconds + 300) * FlowWorld.millisecond)
-    }
-
-    /// A host's gossip fails for longer than a barrier waits, and a workload leaves it meanwhile.
-    private func partition(_ host: FlowHost, evacuating machine: PortPath) {
-        guard !machine.isOutside, let other = cluster.hosts.first(where: { $0 !== host }) else { return }
-        excuseUnreplicated(on: host, outside: [host]) { one in
-            // A node that has just crashed may have yet to fetch the only copy from that host.
-            let node = cluster.host(of: one.client).flatMap { $0 === host ? nil : $0.node }
-            return one.client == machine || one.seen?.port == machine
-                || node?.replication.hasCompared(with: host.id) == false
-        }
-        cluster.cutOff = host
-        rebind(machine, host: other.name)
-        cluster.wait(milliseconds: 1200)
-        cluster.cutOff = nil
-        cluster.wait(milliseconds: 300)
-        // The others don't wait for the host's answers until they hear from it again, and comparisons are retried each second.
-        unsteadyUntil = max(unsteadyUntil, cluster.now + FlowWorld.second)
-    }
-
-    // MARK: - Load and replacement
-
+    /// One client opens connections until they cost less than 0.1 upcalls each.
     private func burst() {
-        var new = plan(from: anyClient(), port: openPort, isOutbound: pick(0..<3) == 0)
+        let first = plan(from: anyClient(), port: run.openPort, isOutbound: pick(0..<3) == 0)
+        var tuple = first.tuple
+        func next() -> SimulatedConnection {
+            nextPort += 2
+            tuple.sourcePort = nextPort
+            return connection(from: first.client, tuple, server: first.servers[0])
+        }
         // Nodes follow a change of quotas at their next step.
-        cluster.wait(milliseconds: 2 * ConnectionCollector.stepInterval / FlowWorld.millisecond)
+        perform("wait \(2 * ConnectionCollector.stepInterval / FlowWorld.millisecond)")
+        let restore = ["gap \(cluster.packetGap)", "loss \(cluster.loss.tunnels) \(cluster.loss.gossip)"]
+        ["gap 0", "loss 0 0"].forEach(perform)
+        defer { restore.forEach(perform) }
+        let isDecidedByNode = isDecidedByNode(first)
         var upcalls = 0
-        let (gap, loss) = (exchange(&cluster.packetGap, with: 0), exchange(&cluster.loss, with: (0, 0)))
-        defer { (cluster.packetGap, cluster.loss) = (gap, loss) }
-        // The node decides each connection that rows own, that a rule logs or that a quota counts. It also compares the
-        // datagrams of a client that has sessions at several edges.
-        let number = Transit.number(of: new.tuple.destination) & 0xff
-        let isVIP = new.servers.count > 1 && !new.client.isOutside && new.returnEdges.isEmpty
-        let isDecidedByNode =
-            new.hasSNAT && (!new.isTCP || !cluster.hasFreeWindows) || !new.edges.isEmpty && !new.isTCP
-            || cluster.countedTenants.contains(new.client.device.tenant)
-            || isVIP
-                && (number == 3 || number == 1 && (new.client.isUplink || new.client.name == "remote")
-                    || number == 2 && new.client.device.tenant == "s")
         for _ in 0..<(isDecidedByNode ? 1 : 50) where violation == nil {
             let before = cluster.upcalls
             for _ in 0..<(isDecidedByNode ? 10 : 50) where violation == nil {
-                nextPort += 2
-                new.tuple.sourcePort = nextPort
-                if new.client.isOutside { new.tuple.source = new.tuple.source.advanced(by: 8) }
-                let count = connections.count
-                open(new, packets: 0, mayFragment: false)
-                while connections.count > count, violation == nil { advance(count, mayFragment: false) }
-                _ = finished.popLast()
+                if first.client.isOutside { tuple.source = tuple.source.advanced(by: 8) }
+                let (open, ended) = (conversations.count, finished.count)
+                self.open(next(), packets: 0, mayFragment: false)
+                while conversations.count > open, violation == nil { advance(open, mayFragment: false) }
+                finished.removeLast(finished.count - ended)
             }
             upcalls = cluster.upcalls - before
             guard upcalls < 5 else { continue }
             // Some connections of the busy client stay open.
-            for _ in 0..<6 where violation == nil {
-                nextPort += 2
-                new.tuple.sourcePort = nextPort
-                open(new, packets: pick([2, 30]))
-            }
+            for _ in 0..<6 { open(next(), packets: pick([2, 30])) }
             return
         }
-        require(isDecidedByNode, "50 connections like \(new.tuple) from \(new.client) cause \(upcalls) upcalls")
+        run.require(isDecidedByNode, "50 connections like \(tuple) from \(first.client) cause \(upcalls) upcalls")
     }
 
-    private func replace(_ machine: PortPath) {
-        guard isGuarded(machine) || machine.name == "decoy" else { return }
-        nextPort += 2
-        rebind(machine, host: cluster.topology.ports[machine]?.host, interface: "tap\(nextPort)")
-        awaitSteadiness()
-        for one in connections where isGuarded(machine) {
-            guard let (server, seen) = one.seen else { continue }
-            if one.client == machine { expectNothing(seen.reversed, Self.ack, from: server, to: machine) }
-            if server == machine, one.service != openPort {
-                expectNothing(one.tuple, Self.ack, from: one.client, to: machine)
-            }
-        }
-        let ended = connections.filter { $0.client == machine || $0.seen?.port == machine }
-        connections.removeAll { one in ended.contains { $0.tuple == one.tuple } }
-        finished += ended.filter { !$0.isTCP }
+    /// The node decides each connection that rows own, that a rule logs or that a quota counts. It also compares the datagrams of a
+    /// client that has sessions at several edges.
+    private func isDecidedByNode(_ connection: SimulatedConnection) -> Bool {
+        let (client, number) = (connection.client, Transit.number(of: connection.tuple.destination) & 0xff)
+        let isVIP = connection.servers.count > 1 && !client.isOutside && connection.returnEdges.isEmpty
+        return connection.hasSNAT && (!connection.isTCP || !cluster.hasFreeWindows)
+            || !connection.edges.isEmpty && !connection.isTCP || cluster.countedTenants.contains(client.device.tenant)
+            || isVIP
+                && (number == 3 || number == 1 && (client.isUplink || client.name == "remote")
+                    || number == 2 && client.device.tenant == "s")
     }
 }
