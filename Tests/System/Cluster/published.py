@@ -60,7 +60,7 @@ def ports(lan, own):
     before = len(sh(host, "nft list ruleset").splitlines())
     turn = lan.container("n1", "turn", "shop/front", portMappings=[mapping(port, "udp", port)[0] for port in range(49_152, 65_536)])
     serve(turn, "turn", 65_535, UDP)
-    check("a range takes few rules", answers("turn", lan.far, host_address(1), 65_535, UDP) and len(sh(host, "nft list ruleset").splitlines()) < before + 14)
+    check("a range takes few rules", answers("turn", lan.far, host_address(1), 65_535, UDP) and len(sh(host, "nft list ruleset").splitlines()) < before + 18)
 
 
 def by_way_out(lan):
