@@ -41,7 +41,8 @@ check("plain tunnels can be read", is_readable())
 for own, other in (1, 2), (2, 1):
     host = c.places[f"n{own}"]
     subprocess.Popen(host.command("wireguard-go", "-f", f"wg{own}"), stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-    wait_for(lambda: host.run("wg", "show", f"wg{own}"), 10, "WireGuard")
+    # wg deletes a socket that isn't listening yet, which ends the daemon.
+    wait_for(lambda: f"wg{own}.sock" in host.run("ss", "-x", "state", "listening"), 10, "WireGuard")
     host.run("sh", "-ec", f"cd {c.directory}; ip address add 10.99.0.{own}/24 dev wg{own}; ip link set wg{own} up; "
              f"wg set wg{own} listen-port 51820 private-key key{own} peer $(cat public{other}) endpoint 192.0.2.{other}:51820 allowed-ips 10.99.0.{other}")
 apply(page("docs/how-to/underlay.md").split("\n## Inside a VPN")[1].split("\n## ")[0])
