@@ -121,6 +121,8 @@ class LAN(hosts.Hosts):
         wait_until(self.leader, "a leader", 20)
         for number in range(2, count + 1):
             self.join(f"n{number}", "n1")
+        # Until then, the loss of a node may or may not cost the quorum.
+        wait_until(lambda: "joining" not in self.roles("n1").values(), "the promotion of the new nodes", 20)
 
     def mount_for_nodes(self, directory, target):
         """Nodes that start from now on see a directory of the test at a system path."""
