@@ -130,7 +130,8 @@ let forwardingLayer: [Target] = [
     target(
         "Forwarding/Datapath",
         ["CLinux", "CNetlink", "Encryption", "HostStack", "Linux", "Log", "Netlink", "Wire", deques]),
-    target("Forwarding/Simulation", ["Fabric", "FlowTables", "Topology", "Wire", hashTrees]),
+    target("Forwarding/Ownership", [], inlined),
+    target("Forwarding/Simulation", ["Fabric", "FlowTables", "Ownership", "Topology", "Wire", hashTrees]),
     target(
         "Forwarding/FlowState",
         ["CLinux", "FlowTables", "Gossip", "Linux", "Log", "SQLite", "TLS", "Topology", "Wire", deques]),
@@ -140,8 +141,7 @@ let forwardingLayer: [Target] = [
         "Forwarding/Agent",
         [
             "CLinux", "Datapath", "Fabric", "FlowState", "FlowTables", "Gossip", "HostStack", "Linux", "Log",
-            "Machines", "Netlink",
-            "Simulation", "Topology", "Wire", deques,
+            "Machines", "Netlink", "Ownership", "Simulation", "Topology", "Wire", deques,
         ]),
     target("Forwarding/Names", ["Linux", "Netlink", "Simulation", "Topology", "Wire", deques, nioCore, nioPosix]),
     target(
@@ -323,6 +323,7 @@ let unitTests: [Target] = [
             "Gossip", "Linux", "Machines", "Manifest", "ReplicaSupport", "Simulation", "Store", "TLS", "Topology",
             "Wire",
         ]),
+    tests("Ownership", []),
     tests("Reachability", ["Fabric", "FlowTables", "Manifest", "Simulation", "Topology", "Wire"]),
     tests("Simulation", ["Agent", "Datapath", "Fabric", "FlowState", "FlowTables", "Manifest", "Topology", "Wire"]),
     tests("Store", ["Consensus", "Manifest", "SQLite", "TLS", "Topology", "Wire", nioCore]),

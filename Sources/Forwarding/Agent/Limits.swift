@@ -62,6 +62,8 @@ package enum AgentLimits {
     static let announcedMachines = 64
     /// Containers whose announcements wait to be sent.
     static let queuedAnnouncements = 256
+    /// Messages that wait for one packet thread, and the tags of their invalidations. See ``Mailbox``.
+    static let (mailboxMessages, mailboxTags) = (65_536, 1_048_576)
     /// Attempts to decide a packet, if other packets keep taking its translation port.
     package static let translationAttempts = 4
     /// Time for which the server's node checks each fragmented request of a UDP session without a reply.

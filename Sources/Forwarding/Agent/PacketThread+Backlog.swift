@@ -31,6 +31,12 @@ extension PacketThread {
         }
     }
 
+    func revalidateAll() {
+        var ids: [FlowID] = []
+        flows.forEach { ids.append($0.id) }
+        for id in ids where flows.setQueued(true, id, for: .state) { backlog.invalid[.state].append(id) }
+    }
+
     /// Flows that may go with their port must first report that their handshake was completed.
     private func reportHandshakes(of ids: [FlowID], _ thread: any DatapathThread) {
         refresh(ids.filter { stateful[$0]?.reportedUse == 0 }, thread)

@@ -4,6 +4,7 @@ import Fabric
 import FlowState
 import FlowTables
 import Linux
+import Ownership
 import Simulation
 import Synchronization
 import Topology
@@ -18,32 +19,20 @@ extension PacketThread {
         if index == 0, let prober {
             for probe in prober.tick(now: now) { thread.execute(probe.actions, on: OwnedPacket(bytes: probe.frame)) }
         }
-        let messages = mailbox.withLock { messages in
-            let all = messages
-            messages.removeAll()
-            return all
-        }
-        for message in messages {
+        let mail = mailbox.withLock { exchange(&$0, with: Mailbox()) }
+        counters.rateLimited &+= UInt64(mail.dropped)
+        for message in mail.messages {
             switch message {
             case .epoch(let epoch, let changed, let reply):
                 adopt(epoch, changed, thread)
                 reply?.put(true)
             case .revalidated(let reply): backlog.notifyWhenValid(reply)
-            case .invalidate(let tags):
-                // Take the parked packets out first: re-evaluated flows may start to wait for the same neighbors again.
-                let parked = neighborQueue.take(tags)
-                revalidate(tags, for: .state, thread)
-                resume(parked, thread)
-                releaseRestored(tags, thread)
-                decide(stateQueryQueue.take(tags), isOver: false, thread)
-                for tag in undecided.isEmpty ? [] : tags {
-                    if let waited = undecided.removeValue(forKey: tag) { inherit(waited, thread) }
-                }
+            case .invalidate(let tags): invalidate(tags, thread)
             case .unknown(let tags): decide(stateQueryQueue.take(unknown: tags, now: now), isOver: true, thread)
             case .arrival(let key): if installsStanding { installArrival(key, thread) }
             case .confirm(let expiring): confirm(expiring, thread)
             case .inherit(let inherited):
-                (backlog.inherited, inheritedAt) = ((inherited[...], InheritedUse(inherited)), now)
+                (backlog.inherited, inheritance.began) = ((inherited[...], InheritedUse(inherited)), now)
             case .refuseNewConnections: refusesNewConnections = true
             case .removeHandshakeFlows(let reply):
                 removeHandshakeFlows(thread)
@@ -73,6 +62,9 @@ extension PacketThread {
             case .trafficLog(let reply): reply.put(trafficLog)
             }
         }
+        if !mail.mergedTags.isEmpty { invalidate(mail.mergedTags, thread) }
+        // Packets that wait are decided again when their time is up.
+        if mail.invalidatesAll { revalidateAll() }
         decide(stateQueryQueue.takeDue(now: now), isOver: true, thread)
         removeFlowsMissingState(thread)
         releaseRestored([], thread)
@@ -94,7 +86,19 @@ extension PacketThread {
         workOnBacklog(thread)
     }
 
-    /// The key in ``undecided`` of flows that wait for the tables of other hosts.
+    private func invalidate(_ tags: Set<Tag>, _ thread: any DatapathThread) {
+        // Take the parked packets out first: re-evaluated flows may start to wait for the same neighbors again.
+        let parked = neighborQueue.take(tags)
+        revalidate(tags, for: .state, thread)
+        resume(parked, thread)
+        releaseRestored(tags, thread)
+        decide(stateQueryQueue.take(tags), isOver: false, thread)
+        for tag in inheritance.undecided.isEmpty ? [] : tags {
+            if let waited = inheritance.undecided.removeValue(forKey: tag) { inherit(waited, thread) }
+        }
+    }
+
+    /// The key in ``Inheritance/undecided`` of flows that wait for the tables of other hosts.
     private static let catchUpTag = Tag(bits: 0)
 
     package var nextWake: UInt64? {
@@ -102,14 +106,7 @@ extension PacketThread {
     }
 
     func adopt(_ epoch: Epoch, _ changed: Set<Tag>, _ thread: any DatapathThread) {
-        if epoch.fabric.lineage != self.epoch.fabric.lineage {
-            errorBudget.removeAll()
-            logBudget.removeAll()
-            answerBudget.removeAll()
-            refusals.removeAll()
-            busyPorts.removeAll()
-            questionBudget.removeAll()
-        }
+        if epoch.fabric.lineage != self.epoch.fabric.lineage { budgets = PortBudgets() }
         let hasOtherPorts = !stateful.isEmpty && epoch.hasOtherPorts(than: self.epoch)
         self.epoch = epoch
         flowShares.removeAll(keepingCapacity: true)
@@ -121,8 +118,8 @@ extension PacketThread {
         if installsStanding { installStanding(thread) }
         releaseStrays(thread)
         resume(neighborQueue.takeAll(), thread)
-        let waited = undecided.values.flatMap(\.self)
-        undecided.removeAll()
+        let waited = inheritance.undecided.values.flatMap(\.self)
+        inheritance.undecided.removeAll()
         inherit(waited, thread)
     }
 
@@ -279,8 +276,8 @@ extension PacketThread {
                 }
                 let hasEnd = old.statistics.tcpFlags & (TCPFlags.fin | TCPFlags.rst) != 0
                 if awaitsOtherTables(old) {
-                    if hasEnd { endedInherited.insert(id) }
-                    undecided[Self.catchUpTag, default: []].append(old)
+                    if hasEnd { inheritance.ended.insert(id) }
+                    inheritance.undecided[Self.catchUpTag, default: []].append(old)
                     continue
                 }
                 // The flow's connection existed. Learn it again, unless it has expired while no node ran.
@@ -301,12 +298,12 @@ extension PacketThread {
                         install(decision, thread)
                         startCounting(id, at: old.statistics)
                         // A FIN in its counters doesn't belong to a connection that has begun since its last packet.
-                        if isKnown { stateful[id]?.made = hasEnd ? old.statistics.usedNanoseconds : inheritedAt }
+                        if isKnown { stateful[id]?.made = hasEnd ? old.statistics.usedNanoseconds : inheritance.began }
                         continue
                     }
                 }
                 if let query = waitedFor, neighborQueue.watch(query, now: now) {
-                    undecided[query.tag, default: []].append(old)
+                    inheritance.undecided[query.tag, default: []].append(old)
                     sendGenerated(thread, generation: 0)
                     continue
                 }
@@ -318,11 +315,11 @@ extension PacketThread {
     /// Decides the inherited flows that wait for other hosts' tables, once these have arrived or a workload has ended.
     private func reviewInherited(_ thread: any DatapathThread) {
         let ending = state.latestEnding
-        let hasNewEnding = exchange(&reviewedEnding, with: ending) != ending
-        guard !undecided.isEmpty, isCaughtUp || hasNewEnding,
-            var waited = undecided.removeValue(forKey: Self.catchUpTag)
+        let hasNewEnding = exchange(&inheritance.reviewedEnding, with: ending) != ending
+        guard !inheritance.undecided.isEmpty, isCaughtUp || hasNewEnding,
+            var waited = inheritance.undecided.removeValue(forKey: Self.catchUpTag)
         else { return }
-        endedInherited = []
+        inheritance.ended = []
         if hasNewEnding {
             // Only the missing row could tell which workload the replies to SNAT go to.
             waited.removeAll { flow in
@@ -342,7 +339,9 @@ extension PacketThread {
     /// Whether the journal lacks the connection of the inherited flow that was simulated last, and other hosts may have it. A new row
     /// would replace theirs, and a reply would lose its NAT. Removing the flow would lose the only evidence of a first reply.
     private func awaitsOtherTables(_ flow: InheritedFlow) -> Bool {
-        if mayRepeatConnection || !isCaughtUp && contradictsReservation(flow.key) { return true }
+        if situation(of: flow.key).mayRepeatConnection || !isCaughtUp && contradictsReservation(flow.key) {
+            return true
+        }
         guard lacksState, !isCaughtUp else { return false }
         if !simulator.verdict.outputs.isEmpty { return true }
         let used = flow.statistics.usedNanoseconds

@@ -3,6 +3,7 @@ import Datapath
 import Fabric
 import FlowState
 import FlowTables
+import Ownership
 import Simulation
 import Wire
 
@@ -33,10 +34,26 @@ extension PacketThread {
     func decide(
         _ packet: borrowing UpcallPacket, at port: PortIndex, _ attempt: Attempt, _ thread: any DatapathThread
     ) -> Bool {
+        defer { if !simulator.takenPorts.isEmpty { simulator.takenPorts = [] } }
+        if let wait = simulateWithState(packet, at: port, attempt, thread) { return wait != .forState }
+        learn(from: packet, at: port, thread)
+        if let wait = holdUndeliverable(packet, at: port, attempt, thread) { return wait != .forState }
+        publishReservation(of: packet.key, at: port)
+        carryOut(packet, at: port, attempt, thread)
+        return true
+    }
+
+    /// Why a packet leaves ``decide(_:at:_:_:)`` early.
+    enum Wait { case forState, forLookup, forRestore, forNeighbor }
+
+    /// Step 1. Leaves a verdict that may be acted on, unless the packet waits.
+    private func simulateWithState(
+        _ packet: borrowing UpcallPacket, at port: PortIndex, _ attempt: Attempt, _ thread: any DatapathThread
+    ) -> Wait? {
         if packet.key.ipFragment == FragmentKind.later, attempt != .last,
             stateQueryQueue.holdBehindFirst(packet, at: epoch.fabric.tag(port))
         {
-            return false
+            return .forState
         }
         simulate(packet, at: port)
         if !simulator.verdict.missed.isEmpty || simulator.verdict.lacksNextHop, receivesRows() {
@@ -44,73 +61,53 @@ extension PacketThread {
         }
         if let request = simulator.wantedLoan { lendPorts(for: request, packet, at: port) }
         reservedLabel = nil
-        defer { if !simulator.takenPorts.isEmpty { simulator.takenPorts = [] } }
-        let hasDoubtfulRows = doubtsRows(packet.key, at: port)
-        let isMoving = !simulator.verdict.missed.isEmpty && awaitsFormerOwner(packet, at: port, attempt)
-        guard isMoving || consultTracker(packet, at: port, attempt, thread) else { return true }
-        // An ended connection has no record, so one that moves is a later one with the same tuple.
-        if !isMoving, !simulator.verdict.missed.isEmpty { refuseIfEnded(packet, at: port, thread) }
-        let need = isMoving ? .handOver : consultOwner(packet, at: port, attempt, isDoubted: hasDoubtfulRows)
-        let isDoubted = doubtNewTranslations(at: port) || hasDoubtfulRows && doubtsRows(packet.key, at: port)
-        // Learn nothing from such a packet yet: it may be part of a connection that another host knows.
-        if need != .nothing || isDoubted || picksUp(packet.key) || mayRepeatConnection || answersUnknownSYN(packet.key)
-            || lacksState && !simulator.verdict.outputs.isEmpty
-            || packet.key.trackingMatch != nil && !packet.key.isSYN && !simulator.verdict.missed.isEmpty
-        {
-            if holdsForState(packet, at: port, attempt, asksAgain: need != .nothing) { return false }
-            if need.isRequired, simulator.verdict.wait == nil { simulator.refuse(.notCaughtUp) }
+        guard let ruling = findOwner(of: packet, at: port, attempt, thread) else { return .forLookup }
+        if ruling.waits {
+            if holdsForState(packet, at: port, attempt, asksAgain: ruling.action != .query) { return .forState }
+            if ruling.action == .require, simulator.verdict.wait == nil { simulator.refuse(.notCaughtUp) }
         }
         if comesTooEarly(packet.key, at: port) || refusesNewConnections && simulator.verdict.beginsConnection {
             simulator.refuse(.notCaughtUp)
         }
-        var simulations = 1
-        while !(reserveTuples(of: packet.key, at: port) && reserveFragmentsAtServer()
-            && learnFromVerdict(thread, at: port)),
-            simulations < AgentLimits.translationAttempts
-        {
-            simulate(packet, at: port)
-            simulations += 1
+        return nil
+    }
+
+    /// Step 2. Simulates again if another connection has taken the proposed source port.
+    private func learn(from packet: borrowing UpcallPacket, at port: PortIndex, _ thread: any DatapathThread) {
+        for attempt in 1...AgentLimits.translationAttempts {
+            if attempt > 1 { simulate(packet, at: port) }
+            if reserveTuples(of: packet.key, at: port), reserveFragmentsAtServer(), learnFromVerdict(thread, at: port) {
+                return
+            }
         }
+    }
+
+    /// Step 3.
+    private func holdUndeliverable(
+        _ packet: borrowing UpcallPacket, at port: PortIndex, _ attempt: Attempt, _ thread: any DatapathThread
+    ) -> Wait? {
         if case .awaitRestore(let closed)? = simulator.verdict.tracking?.task, holdsForRestore(packet, of: closed) {
-            return true
+            return .forRestore
         }
         noteShortage()
         if simulator.verdict.wait != nil {
             park(packet.owned(), .ingress(epoch.fabric.tag(port)))
             sendGenerated(thread, generation: 0)
-            return true
+            return .forNeighbor
         }
-        if lacksState, simulator.verdict.outputs.isEmpty {
-            // The receiver may have sent a request since the last query. Fragments can't find out by a lookup in its zone.
-            let asksAgain = packet.key.ipFragment == FragmentKind.first && repeatBudget.take(now: now)
-            if holdsForState(packet, at: port, attempt, asksAgain: asksAgain) { return false }
-            // A router must not reset a connection whose rows are only on a host that hasn't replied yet.
-            if packet.key.ipProtocol == IPProtocol.tcp, !packet.key.isSYN, !simulator.verdict.packets.isEmpty,
-                !isCaughtUp || mayMissRowsOfSilentHost
-            {
-                simulator.refuse(.notCaughtUp)
-            }
+        guard simulator.verdict.outputs.isEmpty, case let situation = situation(of: packet.key),
+            situation.isUnknownConnection
+        else { return nil }
+        // The receiver may have sent a request since the last query. Fragments can't find out by a lookup in its zone.
+        let asksAgain = situation.isFirstFragment && queryBudgets.repeated.take(now: now)
+        if holdsForState(packet, at: port, attempt, asksAgain: asksAgain) { return .forState }
+        if !simulator.verdict.packets.isEmpty, situation.ruleBeforeRejecting().action == .drop {
+            simulator.refuse(.notCaughtUp)
         }
-        if simulator.isPlainFragmentedRequest, let zone = epoch.tracking.zones[epoch.fabric.tag(port)] {
-            collector?.redirectReservation(of: packet.key, in: zone, now: now)
-            // A restore can derive the reservations of translations from their rows, but not those of other sessions.
-            if reservedLabel != nil { collector?.publish(packet.key.tuple, in: zone, now: now) }
-        }
-        // A connection has moved here. Its server may be on this host, and can't wait for the last edge's record.
-        if reservedLabel != nil, !packet.key.isSYN, !simulator.verdict.beginsConnection,
-            let pass = packet.key.trackingPass, epoch.fabric.ports[Int(port.value)].isRouter
-        {
-            collector?.publish(packet.key.tuple, in: pass.zone, now: now)
-        }
-        carryOut(packet, at: port, attempt, thread)
-        return true
+        return nil
     }
 
-    private func doubtsRows(_ key: FlowKey, at port: PortIndex) -> Bool {
-        doubtEndingRows(key) || doubtRowsAtNewEdge(key, at: port)
-    }
-
-    /// Installs the flow of the packet that was simulated last, and sends the packet.
+    /// Steps 4 and 5: installs the flow of the packet that was simulated last, and sends the packet.
     private func carryOut(
         _ packet: borrowing UpcallPacket, at port: PortIndex, _ attempt: Attempt, _ thread: any DatapathThread
     ) {

@@ -25,7 +25,7 @@ extension PacketThread {
     /// Whether the last simulated packet is refused as part of a flood.
     func isOfFlood(at port: PortIndex) -> Bool {
         simulator.verdict.drop == .filtered && !simulator.verdict.connectionTags.isEmpty
-            && !refusals[port, default: RefusalWatch()].grantsFlow(now: now)
+            && !budgets.refusals[port, default: RefusalWatch()].grantsFlow(now: now)
     }
 
     /// Simulates a SYN for all that the same rules refuse; `nil` if there is no such flow.

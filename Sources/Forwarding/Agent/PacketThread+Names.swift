@@ -18,7 +18,7 @@ extension PacketThread {
 
     private func mayAsk(_ client: BridgeClient) -> Bool {
         let budget = EventBudget(perSecond: AgentLimits.questionsPerSecond)
-        if questionBudget[client.port, default: budget].take(now: now) { return true }
+        if budgets.questions[client.port, default: budget].take(now: now) { return true }
         counters.rateLimited &+= 1
         return false
     }

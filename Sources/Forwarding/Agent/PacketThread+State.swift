@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 import Datapath
-import DequeModule
 import Fabric
 import FlowState
 import FlowTables
@@ -82,26 +81,13 @@ extension PacketThread {
 
     /// Notes whether the flow of the last simulation drops packets because their connection is unknown.
     func noteMissed(of id: FlowID) {
-        if missesState {
-            flowsMissingState[id] = now
-            missingStateQueue.append((id, now))
-        } else if !flowsMissingState.isEmpty {
-            flowsMissingState[id] = nil
-        }
+        if missesState { flowsMissingState.add(id, now: now) } else { flowsMissingState.remove(id) }
     }
 
-    /// Removes flows that drop packets of unknown connections, after ``AgentLimits/unknownStateNanoseconds``. The host that knows the
-    /// connection may have been unreachable. The next packet queries the hosts again.
+    /// Removes flows that have dropped packets of unknown connections for long enough. The next packet queries the hosts again.
     func removeFlowsMissingState(_ thread: any DatapathThread) {
-        // All of them live equally long, so they end in the order in which they were decided.
         var left = AgentLimits.removedAtOnce
-        while left > 0, let (id, decided) = missingStateQueue.first,
-            now >= decided &+ AgentLimits.unknownStateNanoseconds
-        {
-            missingStateQueue.removeFirst()
-            // A flow that was decided again since has a later entry.
-            guard flowsMissingState[id] == decided else { continue }
-            flowsMissingState[id] = nil
+        while left > 0, let id = flowsMissingState.takeDue(now: now) {
             guard flows.find(id) != nil else { continue }
             remove(id, thread)
             left -= 1

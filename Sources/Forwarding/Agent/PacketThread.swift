@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 import Datapath
-import DequeModule
 import Fabric
 import FlowState
 import FlowTables
@@ -65,93 +64,102 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
         init(_ key: FlowKey) { (port, tunnelKey, vlanTCI) = (key.inPort, key.tunnelID, key.vlanTCI) }
     }
 
-    let mailbox = Mutex<[Message]>([])
+    /// Flows of an earlier run that stay in the datapath until they can be decided.
+    struct Inheritance {
+        /// By the tag of what they wait for.
+        var undecided: [Tag: [InheritedFlow]] = [:]
+        /// When this run took the flows over.
+        var began: UInt64 = 0
+        /// The ``StateTable/latestEnding`` that they were checked against.
+        var reviewedEnding: UInt64 = 0
+        /// Those that wait for other hosts' tables, and have counted a FIN or a reset.
+        var ended: Set<FlowID> = []
+    }
 
-    var refusesNewConnections = false
+    // MARK: - Shared with other threads
+
+    let mailbox = Mutex(Mailbox())
+    let state: StateTable
+    /// `nil` if the datapath tracks no connections.
+    let collector: ConnectionCollector?
+    /// Receives BFD packets of other hosts. Thread 0 also sends its packets.
+    let prober: PathProber?
+    let shares: TenantShares
+    /// `nil` unless threads share flows.
+    let counted: CountedFlows?
+    let captures: Captures
+    let claims: ClaimInbox
+    let bridgeConnections: SharedBridgeConnections
+    let clock: @Sendable () -> UInt64
+    let broadcast: @Sendable (Message) -> Void
+    let logRule: @Sendable (RuleLog) -> Void
+    /// Forwards questions for names and metadata to other servers. The answer arrives as a ``Message``.
+    let forwardQuestion: @Sendable (ForwardedQuestion) -> Void
+
+    // MARK: - The packet in hand
+
+    var now: UInt64 = 0
+    var epoch: Epoch
+    var simulator: Simulator
+    /// The label of the reservation that was made for the packet. Its connection's later packets will match it.
+    var reservedLabel: TrackingLabel?
+
+    // MARK: - Flows
 
     let index: Int
     let installsStanding: Bool
     /// Whether threads share flows. Then this thread also installs those for the return direction.
     let sharesFlows: Bool
-    let state: StateTable
-    /// Receives BFD packets of other hosts. Thread 0 also sends its packets.
-    let prober: PathProber?
-    /// The time by which gossip has heard again from the hosts that were suspected.
-    var suspicionEffectsUntil: UInt64 = 0
-    let clock: @Sendable () -> UInt64
-    let broadcast: @Sendable (Message) -> Void
-
-    var epoch: Epoch
-    var simulator: Simulator
     var flows = FlowIndex()
-    let shares: TenantShares
     /// Shares of the current epoch, by datapath port.
     var flowShares: [UInt32: FlowShare] = [:]
     var standing: [Arrival: FlowID] = [:]
-    var neighborQueue = NeighborQueue()
+    /// Flows of tracked connections. Their packets keep the connections alive.
+    var stateful: [FlowID: StatefulFlow] = [:]
+    var flowsMissingState = MissingStateFlows()
+    var inheritance = Inheritance()
     /// What translated fragments have depended on. They get no flows, which would show that their neighbors are in use.
     var tagsOfFragments: Set<Tag> = []
-    /// Flows of an earlier run that can't be decided before a neighbor answers. They stay in the datapath meanwhile.
-    var undecided: [Tag: [InheritedFlow]] = [:]
-    /// When this run took over the flows of the last one.
-    var inheritedAt: UInt64 = 0
-    /// The ``StateTable/latestEnding`` that inherited flows were checked against.
-    var reviewedEnding: UInt64 = 0
-    /// Inherited flows that wait for other hosts' tables, and have counted a FIN or a reset.
-    var endedInherited: Set<FlowID> = []
+    var backlog = Backlog()
+
+    // MARK: - Packets that wait
+
+    var neighborQueue = NeighborQueue()
     /// Packets that wait for state of another host.
     var stateQueryQueue = StateQueryQueue()
     /// Packets for ports that may be moving to this host.
     var strays = MovedPortBuffer()
     /// Packets without an entry, for ports whose zones are being restored.
     var awaitingRestore = MovedPortBuffer()
-    /// The label of the reservation that was made for the packet in hand. Its connection's later packets will match it.
-    var reservedLabel: TrackingLabel?
-    var wantBudget = EventBudget(perSecond: AgentLimits.wantsPerSecond)
-    /// The part of it that new sessions at published ports may use. Outsiders must not crowd out the queries of open connections.
-    var doubtBudget = EventBudget(perSecond: AgentLimits.wantsPerSecond / 4)
-    /// The part of it that repeats a query for refused fragments, so that one misdirected stream can't use it all.
-    var repeatBudget = EventBudget(perSecond: AgentLimits.wantsPerSecond / 4)
-    /// Flows that drop packets because no host knew their connection, with the time of that decision.
-    var flowsMissingState: [FlowID: UInt64] = [:]
-    /// The same in order of time, with outdated entries of flows that were decided again since.
-    var missingStateQueue: Deque<(id: FlowID, decided: UInt64)> = []
-    var counters = AgentCounters()
-    var errorBudget: [PortIndex: EventBudget] = [:]
-    var answerBudget: [PortIndex: EventBudget] = [:]
-    /// The time at which each tenant will have paid for its expensive packets.
-    var ruleDebts: [String: UInt64] = [:]
-    var refusals: [PortIndex: RefusalWatch] = [:]
+
+    // MARK: - Replication
+
+    var refusesNewConnections = false
+    /// The time by which gossip has heard again from the hosts that were suspected.
+    var suspicionEffectsUntil: UInt64 = 0
     /// The last result of ``FlowReplication/receiveWaiting()``.
     var datagramsSeen: UInt64 = 0
-    /// Limits of DNS questions to other servers, by port.
-    var questionBudget: [Tag: EventBudget] = [:]
-    /// Flows of tracked connections. Their packets keep the connections alive.
-    var stateful: [FlowID: StatefulFlow] = [:]
-    var logBudget: [RuleReference: EventBudget] = [:]
-    let logRule: @Sendable (RuleLog) -> Void
-    /// Forwards questions for names and metadata to other servers. The answer arrives as a ``Message``.
-    let forwardQuestion: @Sendable (ForwardedQuestion) -> Void
-    let bridgeConnections: SharedBridgeConnections
-    /// Time of the next retransmissions and time-outs of ``bridgeConnections``.
-    var nextNameTick: UInt64 = 0
+
+    // MARK: - Rates and counters
+
+    var queryBudgets = QueryBudgets()
+    var budgets = PortBudgets()
+    var busyServers = BusyWatch()
+    /// The time at which each tenant will have paid for its expensive packets.
+    var ruleDebts: [String: UInt64] = [:]
+    var counters = AgentCounters()
     var counts = TrafficCounts()
     var trafficLog = TrafficLog()
-    /// `nil` unless threads share flows.
-    let counted: CountedFlows?
-    let captures: Captures
-    /// `nil` if the datapath tracks no connections.
-    let collector: ConnectionCollector?
-    var busyPorts: [PortIndex: BusyWatch] = [:]
-    var busyServers = BusyWatch()
-    /// Schedule of router advertisements to machines.
+
+    // MARK: - Schedules
+
+    /// Router advertisements to machines.
     var advertised = AdvertisementSchedule()
-    /// Schedule of multicast membership queries to machines.
+    /// Multicast membership queries to machines.
     var groupSchedule = GroupSchedule()
     var addressSchedule = AddressSchedule()
-    let claims: ClaimInbox
-    var backlog = Backlog()
-    var now: UInt64 = 0
+    /// Time of the next retransmissions and time-outs of ``bridgeConnections``.
+    var nextNameTick: UInt64 = 0
 
     /// - Parameters:
     ///   - installsStanding: whether this thread installs flows in advance for packets that may arrive by tunnel. If threads share flows,
@@ -196,7 +204,7 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
         stateQueryQueue.count + strays.count + awaitingRestore.count + neighborQueue.count > 0
     }
 
-    package func post(_ message: Message) { mailbox.withLock { $0.append(message) } }
+    package func post(_ message: Message) { mailbox.withLock { $0.post(message) } }
 
     // MARK: - Upcalls
 
@@ -311,7 +319,8 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
         }
         let decision = decision(for: key)
         // Installing a flow over an inherited one would keep the last connection's FIN in its counters.
-        if !endedInherited.isEmpty, endedInherited.remove(decision.flow.id) != nil, flows.find(decision.flow.id) == nil
+        if !inheritance.ended.isEmpty, inheritance.ended.remove(decision.flow.id) != nil,
+            flows.find(decision.flow.id) == nil
         {
             thread.remove(decision.flow.id)
         }
@@ -376,7 +385,7 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
         switch packet.kind {
         case .request: return query.map { neighborQueue.shouldAsk($0) } ?? false
         case .error:
-            isWithin = errorBudget[packet.port, default: EventBudget(perSecond: AgentLimits.errorsPerSecond)].take(
+            isWithin = budgets.errors[packet.port, default: EventBudget(perSecond: AgentLimits.errorsPerSecond)].take(
                 now: now)
         case .answer: return mayAnswer(packet.port)
         }
@@ -387,7 +396,7 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
     /// Whether one more answer may go to a port.
     func mayAnswer(_ port: PortIndex) -> Bool {
         let budget = EventBudget(perSecond: AgentLimits.answersPerSecond)
-        if answerBudget[port, default: budget].take(now: now) { return true }
+        if budgets.answers[port, default: budget].take(now: now) { return true }
         counters.rateLimited &+= 1
         return false
     }

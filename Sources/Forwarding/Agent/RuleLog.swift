@@ -36,7 +36,7 @@ extension PacketThread {
     func log(_ verdict: borrowing Verdict, _ key: FlowKey, at port: PortIndex) {
         for reference in verdict.logs {
             guard
-                logBudget[reference, default: EventBudget(perSecond: AgentLimits.logsPerRule)].take(now: now),
+                budgets.logLines[reference, default: EventBudget(perSecond: AgentLimits.logsPerRule)].take(now: now),
                 let place = epoch.fabric.rule(reference)
             else {
                 counters.unlogged &+= 1

@@ -167,7 +167,7 @@ import Wire
         after.wake()
         #expect(after.datapath.installed[flow.id]?.actions == flow.actions)
         #expect(after.thread.flows.find(flow.id) != nil)
-        #expect(after.thread.undecided.isEmpty)
+        #expect(after.thread.inheritance.undecided.isEmpty)
     }
 
     @Test

@@ -3,6 +3,7 @@ import Datapath
 import Fabric
 import FlowState
 import FlowTables
+import Ownership
 import Simulation
 import Topology
 import Wire
@@ -10,33 +11,42 @@ import Wire
 /// Connections whose client has moved to another port. Rows serve any port, so the entry at the old port hands its connection to
 /// them. If that entry's host doesn't, the new port's host makes the rows from the record.
 extension PacketThread {
-    /// Returns whether the last simulated packet must wait for the old port's host. The verdict then has the query.
-    func awaitsFormerOwner(_ packet: borrowing UpcallPacket, at port: PortIndex, _ attempt: Attempt) -> Bool {
-        guard let collector, let record = movedConnection(of: packet.key, at: port) else { return false }
-        let fabric = epoch.fabric
-        if let index = fabric.trackedPort(withID: record.key.owner) {
-            let owner = fabric.ports[Int(index.value)]
-            // A workload's own address stays with its port, so the packet is forged.
-            if owner.isOutside && !record.value.traits.contains(.external)
-                || simulator.has(record.key.tuple.source, index) && record.value.server != fabric.device(of: port)
-            {
-                return false
-            }
-            let hint = EntryQuery.Hint(port: owner.tunnelKey, record.key.tuple)
+    /// Returns a ruling if the last simulated packet must wait for the old port's host. The verdict then has the query.
+    func consultFormerOwner(_ packet: borrowing UpcallPacket, at port: PortIndex, _ attempt: Attempt) -> Ruling? {
+        guard let collector, let record = movedConnection(of: packet.key, at: port) else { return nil }
+        let index = epoch.fabric.trackedPort(withID: record.key.owner)
+        let owner = index.map { formerOwner($0, of: record, seenFrom: port) } ?? .unreachable
+        let ruling = simulator.situation(of: packet.key).ruleOnFormerOwner(owner, mayWait: attempt != .last)
+        if ruling.action == .proceed { return nil }
+        if let index {
+            let hint = EntryQuery.Hint(port: epoch.fabric.ports[Int(index.value)].tunnelKey, record.key.tuple)
             let query = EntryQuery(record.key.tuple, sentBy: record.key.owner, handsOver: true, hints: [hint])
-            if owner.attachment == .local {
-                _ = collector.answer(query, now: now)
-            } else if owner.attachment == .remote, attempt != .last, case let host = fabric.hosts[Int(owner.host)].tag,
-                state.canReach(host), !state.isStopped(host)
-            {
+            if ruling.waits {
                 simulator.noteMissing(.entry(query))
                 for row in record.rows { simulator.noteMissing(MissedState(row)) }
-                return true
+                return ruling
             }
+            if owner == .onThisHost { _ = collector.answer(query, now: now) }
         }
         collector.takeOver(record.key, now: now)
         simulate(packet, at: port)
-        return false
+        return nil
+    }
+
+    private func formerOwner(_ index: PortIndex, of record: StoredRecord, seenFrom port: PortIndex)
+        -> Situation.FormerOwner
+    {
+        let (fabric, owner) = (epoch.fabric, epoch.fabric.ports[Int(index.value)])
+        if owner.isOutside && !record.value.traits.contains(.external)
+            || simulator.has(record.key.tuple.source, index) && record.value.server != fabric.device(of: port)
+        {
+            return .ownsAddress
+        }
+        if owner.attachment == .local { return .onThisHost }
+        guard owner.attachment == .remote, case let host = fabric.hosts[Int(owner.host)].tag else {
+            return .unreachable
+        }
+        return state.canReach(host) && !state.isStopped(host) ? .onRunningHost : .unreachable
     }
 
     /// Has the node ask for a successor if the last simulated request has just moved to an edge, and matches outdated rows. A flow for
@@ -54,35 +64,6 @@ extension PacketThread {
         guard isEnding || hasSuccessor || awaitsRecord else { return false }
         for use in simulator.verdict.translations { simulator.noteMissing(.translation(use.original, zone: use.zone)) }
         return true
-    }
-
-    /// Whether the last simulated TCP segment would leave without its connection's NAT, although an entry or a record tells of one.
-    /// Its receiver would reset the connection. A stalled host may take longer to send the rows than a packet waits.
-    func lacksKnownTranslation(_ key: FlowKey, at port: PortIndex) -> Bool {
-        guard key.ipProtocol == IPProtocol.tcp, !simulator.verdict.outputs.isEmpty, lacksState || picksUp(key) else {
-            return false
-        }
-        guard let match = key.trackingMatch, match.isReply, !match.label.isClient else {
-            // The record of a hand-over has overtaken its rows.
-            return simulator.verdict.translations.contains { use in
-                guard use.isNew, let record = state.liveRecord(of: use.original, in: use.zone) else { return false }
-                return record.value.label.isReservation && now < record.used + AgentLimits.youngSessionNanoseconds
-            }
-        }
-        // Some routers look up replies that they have never translated.
-        let record = state.liveRecord(of: key.tuple, sentBy: epoch.fabric.trackingID(of: port))
-        let hasNAT = record?.rows.contains { if case .translation = $0 { true } else { false } }
-        let isSYNACK = key.tcpFlags & TCPFlags.syn != 0
-        if match.label.isReservation, hasNAT == false, record?.value.label.isReservation == true,
-            !isSYNACK || record?.value.phase.isHalfOpen == true
-        {
-            return false
-        }
-        if match.label.isReservation, isSYNACK { return true }
-        if simulator.verdict.translations.contains(where: { !$0.isNew }) { return false }
-        if match.label.isReservation { return true }
-        guard epoch.tracking.hasRecords, match.label.peer != 0 else { return false }
-        return hasNAT ?? simulator.verdict.connections.allSatisfy(\.isNew)
     }
 
     /// The ports by which a packet's sender may have come in before.

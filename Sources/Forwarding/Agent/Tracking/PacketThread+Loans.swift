@@ -9,8 +9,8 @@ import Wire
 extension PacketThread {
     /// Lends SNAT ports to the client of the last simulated SYN if its port is busy, and then simulates the packet again.
     func lendPorts(for request: SourceRequest, _ packet: borrowing UpcallPacket, at port: PortIndex) {
-        _ = busyPorts[port, default: BusyWatch()].note(now: now)
-        guard busyPorts[port]?.isBusy(now: now) == true, !refusesNewConnections, isCaughtUp,
+        _ = budgets.trackedUpcalls[port, default: BusyWatch()].note(now: now)
+        guard budgets.trackedUpcalls[port]?.isBusy(now: now) == true, !refusesNewConnections, isCaughtUp,
             let loan = state.proposeLoan(for: request)
         else { return }
         var newEntries = NewLogEntries()

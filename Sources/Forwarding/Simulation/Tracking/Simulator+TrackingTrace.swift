@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import Fabric
 import FlowTables
+import Ownership
 import Topology
 import Wire
 
@@ -20,6 +21,7 @@ extension Simulator {
             walk(packet, at: port)
         }
         if let explanation { note("path", Int(port.value), explanation) }
+        if let text = explainOwner(of: packet.key) { note("owner", Int(port.value), text) }
         let owner = chargedOwner(at: port)
         let holders = Set(verdict.tags + [owner.tenant, fabric.tag(port)])
         let reached = Set(recent.filter { holders.contains($0.holder) }.map(\.resource))
@@ -41,6 +43,16 @@ extension Simulator {
             }
         }
         isTracing = false
+    }
+
+    /// Who owns the connection of the last simulated packet, unless that packet begins one.
+    private mutating func explainOwner(of key: FlowKey) -> String? {
+        if verdict.hasBorrowedRows, key.isTrackable {
+            return "the datapath forwards the packet, because \(Ruling.Reason.entryOwns.rawValue)"
+        }
+        let ruling = situation(of: key).ruleBeforeLearning(doubt: nil)
+        guard ruling.waits, fabric.hostNames.count > 1 else { return nil }
+        return "the node first queries the other hosts, because \(ruling.reason.rawValue)"
     }
 
     private mutating func isSpreadWithoutState(_ packet: borrowing SimulatedPacket, at port: PortIndex) -> Bool {
