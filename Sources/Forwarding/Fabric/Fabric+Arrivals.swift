@@ -21,7 +21,7 @@ extension Fabric {
     package func isTrackable(_ index: PortIndex) -> Bool {
         let record = ports[Int(index.value)]
         return !record.isMonitor && !record.isDaemon && !record.hasServiceChain && !record.isServicePort
-            && (!hasStandIns || standIns(of: index).isEmpty) && record.tunnelKey <= TrackingLabel.peerMask
+            && (!hasStandIns || !needsStandIns(index)) && record.tunnelKey <= TrackingLabel.peerMask
             && TunnelKeys.Tracked.allCases.allSatisfy { port(ofTrackedKey: record.tunnelKey | $0.rawValue) != nil }
     }
 

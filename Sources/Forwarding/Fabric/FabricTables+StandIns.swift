@@ -44,6 +44,16 @@ extension Fabric {
     /// The port with a tunnel key; `nil` for unknown keys and for flood keys of bridges.
     package func port(ofKey key: UInt32) -> PortIndex? { tables.portOfKey.first(UInt64(key)).map(PortIndex.init) }
 
+    /// Whether a port's stateful groups reach beyond its router. A router's own ports take over from each other without a group.
+    func needsStandIns(_ index: PortIndex) -> Bool {
+        let port = ports[Int(index.value)]
+        return tables.groups(of: index.value).contains { tag in
+            tables.standIns[tag]?.keys.contains { member in
+                !port.isRouter || !ports[Int(member)].isRouter || ports[Int(member)].device != port.device
+            } == true
+        }
+    }
+
     /// Hosts of all ports that can take over from a port, including its own.
     package func standIns(of port: PortIndex) -> Set<HostIndex> {
         var hosts: Set<HostIndex> = []

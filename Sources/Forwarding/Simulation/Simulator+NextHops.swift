@@ -13,7 +13,10 @@ extension Simulator {
     /// Records the next hop that a packet from outside came from. `port` is where the packet entered the router.
     mutating func noteNextHop(_ port: Int32, root: Int32, _ router: InPlace<RouterRecord>) {
         // Entries own the outbound connections whose replies come in by an edge.
-        if assumed?.role == .reply, assumed?.isUnconfirmed == true || port == current.ingressPort { return }
+        if assumed?.role == .reply, assumed?.isUnconfirmed == true || port == current.ingressPort {
+            if port == current.ingressPort { trackRoute() }
+            return
+        }
         let source = key.ipSource
         let match = fabric.routing.lookup(source, root: root)
         let routes = fabric.routing.indices(of: match)
@@ -25,10 +28,11 @@ extension Simulator {
                 ? .wideRoutes(router: router.tag) : .routes(router: router.tag, near: source))
         // Such as a pool member's reply before NAT, whose source only the default routes cover.
         guard routes.contains(where: { fabric.routing.routes[$0].port == port }) else { return }
-        // The server's entry names the port, which is as good. A path without other state gets no entries, and comes here again.
+        // The server's entry names the port, which is as good. A connection that gets no entries comes here again.
         if routes.count > 1, assumed != nil, assumed?.role != .reply, port == current.ingressPort,
             soleRoute(by: port, among: routes) != nil
         {
+            trackRoute()
             return readAssumption()
         }
         guard let first = routes.first, routes.count > 1, let tuple = wholeTuple() else { return }

@@ -101,6 +101,7 @@ extension Agent {
             control.tracking.plan = TrackingPlan(
                 control.fabric, bound: control.numbers.keys, zones ?? noTable,
                 hasRecords: format.load(ordering: .relaxed) >= TunnelKeys.recordsFormat,
+                tracksEqualRoutes: format.load(ordering: .relaxed) >= TrackingScope.equalRoutesFormat,
                 hostsByOrigin: Dictionary(control.peers.map { ($1.stampOrigin, $0) }, uniquingKeysWith: min))
         }
         let scope = control.tracking.scope

@@ -26,14 +26,16 @@ package struct TrackingPlan: Sendable {
 
     package init(
         _ fabric: Fabric, bound: some Sequence<PortPath>, _ zones: Zones = .many, hasRecords: Bool = true,
-        hostsByOrigin: [UInt16: String] = [:]
+        tracksEqualRoutes: Bool = true, hostsByOrigin: [UInt16: String] = [:]
     ) {
         let topology = fabric.topology
         (scope.isAllowed, scope.hasRecords, scope.hasMirrors) = (true, hasRecords, !fabric.tables.mirrors.isEmpty)
+        scope.tracksEqualRoutes = hasRecords && tracksEqualRoutes
         // Whether anything in the topology may read connection state.
         let isNeeded =
             !topology.securityGroups.isEmpty || !topology.chains.isEmpty
             || fabric.routers.contains { $0.translation >= 0 }
+            || scope.tracksEqualRoutes && fabric.routers.contains { $0.hopPort == RouterRecord.manyHopPorts }
         guard isNeeded else { return }
         addEntryHosts(fabric)
         scope.hostsByOrigin = hostsByOrigin
@@ -85,7 +87,9 @@ extension TrackingScope {
         if zones != old.zones {
             tags.formUnion(Set(zones.keys).union(old.zones.keys).filter { zones[$0] != old.zones[$0] })
         }
-        if (isAllowed, hasRecords) != (old.isAllowed, old.hasRecords) { tags.formUnion(localPorts()) }
+        if (isAllowed, hasRecords, tracksEqualRoutes) != (old.isAllowed, old.hasRecords, old.tracksEqualRoutes) {
+            tags.formUnion(localPorts())
+        }
         if (hasRecords, hasMirrors, entryHosts, hostsByOrigin) != (
             old.hasRecords, old.hasMirrors, old.entryHosts, old.hostsByOrigin
         ) {

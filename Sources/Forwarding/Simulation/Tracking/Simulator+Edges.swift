@@ -42,7 +42,15 @@ extension Simulator {
         guard let edge = assumed?.edge.flatMap(fabric.port(ofKey:)),
             let route = soleRoute(by: edge.value, among: routes)
         else { return nil }
+        trackRoute()
         return isAlive(fabric.routing.routes[route]) ? route : nil
+    }
+
+    /// Has entries remember the connection's edge, so that no row has to remember its next hop.
+    mutating func trackRoute() {
+        guard scope.tracksEqualRoutes else { return }
+        readAssumption()
+        assumed?.tracksRoute = true
     }
 
     /// The only route by a port that costs as much as the first.
@@ -100,6 +108,7 @@ extension Simulator {
             else { return nil }
         }
         assumed?.isSpreadOverStaticRoutes = true
+        trackRoute()
         return spreadHash()
     }
 

@@ -69,7 +69,8 @@ extension Simulator {
         var found = walk(trip.request, at: trip.client, established, &trip)
         guard found.obstacle == nil, let sent = delivery else { return found.obstacle ?? undeliveredReason }
         let (zones, translations) = (verdict.connections.map(\.zone), verdict.translations)
-        guard sent.port == server, zones.allSatisfy(knownZones.contains), !zones.isEmpty || !translations.isEmpty
+        guard sent.port == server, zones.allSatisfy(knownZones.contains),
+            !zones.isEmpty || !translations.isEmpty || found.tracksRoute
         else { return .asymmetric }
 
         // Replies travel without NAT, but the rules on the client's side must also allow them with it.

@@ -55,6 +55,12 @@ extension Simulator {
         return "the node first queries the other hosts, because \(ruling.reason.rawValue)"
     }
 
+    /// Whether a connection gets entries for its route alone. Overwrites the verdict.
+    private mutating func tracksRoute(of packet: borrowing SimulatedPacket, at port: PortIndex) -> Bool {
+        guard packet.key.isTrackable, let zone = scope.zones[fabric.tag(port)] else { return false }
+        return attempt(packet, at: port, zone, Assumption(role: .opening)) == nil && verdict.tracking != nil
+    }
+
     private mutating func isSpreadWithoutState(_ packet: borrowing SimulatedPacket, at port: PortIndex) -> Bool {
         guard packet.key.isTrackable, scope.zones[fabric.tag(port)] != nil else { return false }
         let found = walk(packet, at: port, assuming: Assumption(role: .request, target: 0))
@@ -79,10 +85,10 @@ extension Simulator {
         text: String?, refusal: Shortage?
     ) {
         walk(packet, at: port)
-        guard !verdict.outputs.isEmpty, !verdict.connections.isEmpty || !verdict.translations.isEmpty else {
-            return (nil, nil)
-        }
-        let hasRows = isKnownConnection && !packet.key.isSYN
+        let (hasRows, isDelivered) = (isKnownConnection && !packet.key.isSYN, !verdict.outputs.isEmpty)
+        guard isDelivered,
+            !verdict.connections.isEmpty || !verdict.translations.isEmpty || tracksRoute(of: packet, at: port)
+        else { return (nil, nil) }
         var obstacle: TrackingObstacle?
         if !packet.key.isTrackable {
             obstacle = .otherPacket

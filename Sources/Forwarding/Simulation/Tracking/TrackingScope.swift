@@ -20,6 +20,8 @@ package struct TrackingScope: Sendable, Equatable {
     /// Whether it has ``TunnelKeys/recordsFormat``. Until then, rows own all connections that begin on this host.
     package var hasRecords = false
     var hasOlderNodes: Bool { isAllowed && !hasRecords }
+    /// Whether it has ``equalRoutesFormat``.
+    package var tracksEqualRoutes = false
     /// Whether the topology has mirrors or captures, which may want copies of replies after NAT.
     package var hasMirrors = false
     /// The kernel modules or options whose absence leaves ports of this host without a zone.
@@ -34,6 +36,8 @@ package struct TrackingScope: Sendable, Equatable {
     package var hostsByOrigin: [UInt16: String] = [:]
 
     package static let tag = Tag(bits: 0x7ac4_0000_0000_003b)
+    /// The first command format whose nodes all give entries to connections that have no other state than their static route.
+    package static let equalRoutesFormat: UInt8 = 16
 
     package init() {}
 }
@@ -74,7 +78,8 @@ package struct Tracking: Sendable {
 package enum TrackingObstacle: String, Sendable {
     case oldFormat = "the cluster isn't upgraded yet"
     case otherPacket = "it isn't TCP or UDP without a VLAN tag"
-    case port = "a port has a service chain, is in a stateful port group, or has no conntrack zone"
+    case port =
+        "a port has a service chain, is in a stateful port group with ports of other devices, or has no conntrack zone"
     case kernel = "the kernel of the server's host lacks a conntrack feature; selvage status names it"
     case sourceNAT = "a router applies SNAT to it, and only busy workloads borrow TCP ports for the fast path"
     case equalRoutes = "it takes an ECMP route that the node has to choose for each connection"
@@ -118,6 +123,8 @@ struct Assumption {
     /// Whether port bits have chosen among equal routes, and whether these were static.
     var isSpread = false
     var isSpreadOverStaticRoutes = false
+    /// Whether the choice among static routes counts as state, which needs entries like that of a stateful rule.
+    var tracksRoute = false
     /// The port by which the packet left its last router.
     var lastHop: Int32?
     /// Whether the node chooses the pool member for each connection.
