@@ -10,7 +10,7 @@ struct QueryBudgets {
     var all = EventBudget(perSecond: AgentLimits.wantsPerSecond)
     /// The part that new sessions at published ports may use. Outsiders must not crowd out the queries of open connections.
     var doubts = EventBudget(perSecond: AgentLimits.wantsPerSecond / 4)
-    /// The part that repeats a query for refused fragments, so that one misdirected stream can't use it all.
+    /// The part that repeats a query for refused fragments and SYN-ACKs, so that one misdirected stream can't use it all.
     var repeated = EventBudget(perSecond: AgentLimits.wantsPerSecond / 4)
 }
 

@@ -99,7 +99,8 @@ extension PacketThread {
             situation.isUnknownConnection
         else { return nil }
         // The receiver may have sent a request since the last query. Fragments can't find out by a lookup in its zone.
-        let asksAgain = situation.isFirstFragment && queryBudgets.repeated.take(now: now)
+        let asksAgain =
+            (situation.isFirstFragment || situation.packet == .synACK) && queryBudgets.repeated.take(now: now)
         if holdsForState(packet, at: port, attempt, asksAgain: asksAgain) { return .forState }
         if !simulator.verdict.packets.isEmpty, situation.ruleBeforeRejecting().action == .drop {
             simulator.refuse(.notCaughtUp)

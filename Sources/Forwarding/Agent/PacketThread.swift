@@ -249,8 +249,10 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
             decide(packet, at: port, attempt, thread)
             return
         }
-        // After a hand-over, a request seems to collide until its record is merged. That has left ahead of it.
-        if packet.key.trackingPass?.kind == .reserved, packet.key.trackingMatch?.label.isReservation == false {
+        // A reconnect, or a request after a hand-over, seems to collide until its record is merged. That has left ahead of it.
+        if let kind = packet.key.trackingPass?.kind, packet.key.trackingMatch?.label.isReservation == false,
+            kind == .reserved || kind.isRequest && packet.key.isSYN
+        {
             _ = receivesRows()
         }
         counters.simulated &+= 1

@@ -11,9 +11,7 @@ package final class ClientMoves: Sendable {
     package struct News: Sendable {
         /// This host's entries whose connections other hosts have handed to rows.
         package var takeovers: Set<EntryKey> = []
-        /// TCP connections that servers have accepted from clients that may move.
-        package var accepted: [EntryKey] = []
-        /// TCP connections of such clients that have a record, even before the server's reply.
+        /// TCP connections of clients that may move, as soon as they have a record.
         package var opened: [EntryKey] = []
         /// UDP sessions that rows have taken from an entry. They count as answered from then on.
         package var handedOver: Set<EntryKey> = []
@@ -52,9 +50,6 @@ package final class ClientMoves: Sendable {
             }
             if let new, new.label.isReservation, new.phase == .answered, old?.isOwnedByEntry != false {
                 state.news.handedOver.insert(key)
-            }
-            if let new, new.isAcceptedAtEdge, old?.isAcceptedAtEdge != true {
-                state.news.accepted.append(key)
             }
             if let new, new.isOpenedAtEdge, old?.isOpenedAtEdge != true { state.news.opened.append(key) }
             for prefix in added {
@@ -104,10 +99,8 @@ package final class ClientMoves: Sendable {
 }
 
 extension EntryRecord {
-    var isOpenedAtEdge: Bool {
-        (hasNamedEdge || !traits.contains(.clientOwnsAddress)) && !isClaim
-            && (phase == .synSent || phase == .synReceived || phase == .open)
-    }
+    /// Whether the client's next packet may come in by another port.
+    package var mayMove: Bool { hasNamedEdge || !traits.contains(.clientOwnsAddress) }
 
-    var isAcceptedAtEdge: Bool { isOpenedAtEdge && phase != .synSent }
+    var isOpenedAtEdge: Bool { mayMove && !isClaim && (phase.isHalfOpen || phase == .open) }
 }

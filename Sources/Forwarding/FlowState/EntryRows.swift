@@ -9,8 +9,11 @@ extension EntryKey: LearnedKey {
     static var decidesFlows: Bool { false }
     static var logEntries: Int { 2 }
     static func lifetime(_ value: EntryRecord) -> UInt64 { UInt64(value.lifetimeSeconds) * 1_000_000_000 }
-    /// An unanswered connection may have collided at its server.
-    static func rank(_ value: EntryRecord) -> Int? { value.phase.isAnswered ? 1 : 0 }
+    /// The later answered connection wins. An unanswered one may be forged, or have collided at its server.
+    static func rank(_ value: EntryRecord, _ stamp: RowStamp) -> UInt64? {
+        value.phase.isAnswered ? value.opened ?? stamp.milliseconds : 0
+    }
+    static var notesLosers: Bool { true }
 
     /// A zone gives a tuple to one entry at a time.
     func excludes(_ value: EntryRecord, _ other: EntryKey, _ otherValue: EntryRecord) -> Bool {
@@ -76,6 +79,10 @@ extension EntryKey: LearnedKey {
     }
 
     private static var traitsShift: UInt32 { 20 }
+    /// The trait that says that ``EntryRecord/opened`` follows the path. Version 0.6.0 takes it for a damaged row, which it
+    /// ignores but passes on. So the field needs no command format.
+    private static var hasOpened: EntryRecord.Traits { .init(rawValue: 32) }
+    private static var openedBytes: Int { 6 }
 
     /// Begins like a connection's row, so that the journal's view reads both.
     func write(_ value: EntryRecord, into out: inout ByteWriter) {
@@ -87,11 +94,15 @@ extension EntryKey: LearnedKey {
         out.count(UInt64(value.lifetimeSeconds))
         out.tuple(value.translated, after: tuple)
         out.tuple(value.delivered, after: value.translated)
-        let claimantAndTraits = value.claimant | UInt32(value.traits.rawValue) << Self.traitsShift
+        let traits = value.opened == nil ? value.traits : value.traits.union(Self.hasOpened)
+        let claimantAndTraits = value.claimant | UInt32(traits.rawValue) << Self.traitsShift
         for number in [label.peer, label.target, claimantAndTraits] { out.count(UInt64(number)) }
         for mac in [label.clientMAC, label.nextHopMAC] { out.count(mac.bits) }
         for tag in [value.server, value.host, value.charged.port, value.charged.tenant] { out.number(tag.bits) }
-        out.data(value.path.bytes)
+        let opened = value.opened.map { time in
+            (0..<Self.openedBytes).map { UInt8(truncatingIfNeeded: time >> (8 * $0)) }
+        }
+        out.data(value.path.bytes + (opened ?? []))
     }
 
     init(reading reader: inout ByteReader, _ form: UInt8) throws(MalformedBytes) {
@@ -119,6 +130,12 @@ extension EntryKey: LearnedKey {
             delivered: delivered, claimant: claimant, host: reader.tag(),
             charged: ConnectionOwner(port: reader.tag(), tenant: reader.tag()), path: PackedPath(bytes: reader.data()))
         record.traits = EntryRecord.Traits(rawValue: UInt8(truncatingIfNeeded: claimantAndTraits >> Self.traitsShift))
+        if record.traits.remove(Self.hasOpened) != nil {
+            let bytes = record.path.bytes
+            guard bytes.count >= Self.openedBytes else { throw MalformedBytes("a record without its opening time") }
+            record.opened = bytes.suffix(Self.openedBytes).reversed().reduce(0) { $0 << 8 | UInt64($1) }
+            record.path = PackedPath(bytes: bytes.dropLast(Self.openedBytes))
+        }
         return record
     }
 }

@@ -24,7 +24,9 @@ protocol LearnedKey: Hashable, Sendable {
     /// Secondary keys, each of which finds one entry.
     func secondaryKeys(_ value: Value) -> [UInt64]
     /// Decides between entries with the same secondary key, ahead of their stamps; `nil`: the entry that changed last wins.
-    static func rank(_ value: Value) -> Int?
+    static func rank(_ value: Value, _ stamp: RowStamp) -> UInt64?
+    /// Whether the table keeps the keys for ``LearnedRows/takeLosers()``.
+    static var notesLosers: Bool { get }
     /// Whether two entries can't be true at once, so that the later stamp wins regardless of ranks.
     func excludes(_ value: Value, _ other: Self, _ otherValue: Value) -> Bool
     /// Key of a list that several entries share.
@@ -54,7 +56,8 @@ extension LearnedKey {
     func secondaryKeys(_ value: Value) -> [UInt64] { [] }
     var list: UInt64? { nil }
     func tags(_ value: Value) -> [Tag] { [tag] }
-    static func rank(_ value: Value) -> Int? { nil }
+    static func rank(_ value: Value, _ stamp: RowStamp) -> UInt64? { nil }
+    static var notesLosers: Bool { false }
     func excludes(_ value: Value, _ other: Self, _ otherValue: Value) -> Bool { false }
     func isEnded(_ value: Value, _ ends: (IPAddress, IPAddress, _ zone: Tag) -> Bool) -> Bool { false }
     static var logEntries: Int { 1 }

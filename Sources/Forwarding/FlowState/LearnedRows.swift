@@ -39,6 +39,7 @@ final class LearnedRows<Key: LearnedKey>: RowTable {
         var secondaryPlaces: [UInt64: Int32] = [:]
         /// The entry that has lost a secondary key last, and gets it when the winner goes.
         var runnersUp: [UInt64: Int32] = [:]
+        var losers: Set<Key> = []
         /// Places by the key of a shared list.
         var lists: [UInt64: [Int32]] = [:]
         var entries: [Entry] = []
@@ -123,6 +124,9 @@ final class LearnedRows<Key: LearnedKey>: RowTable {
     func runnerUp(secondaryKey: UInt64) -> Row? {
         state.withLock { state in state.runnersUp[secondaryKey].map { state.entries[Int($0)].row } }
     }
+
+    /// The entries that have lost a secondary key since the last call.
+    func takeLosers() -> Set<Key> { state.withLock { exchange(&$0.losers, with: []) } }
 
     /// Calls `body` with each entry until it returns false. The table isn't locked meanwhile.
     func visit(_ body: (Row) -> Bool) {
@@ -213,11 +217,15 @@ final class LearnedRows<Key: LearnedKey>: RowTable {
         let entry = state.entries[Int(place)]
         var hasWon = false
         for key in entry.key.secondaryKeys(entry.value) {
-            if let rank = Key.rank(entry.value), let held = state.secondaryPlaces[key] {
+            if let rank = Key.rank(entry.value, entry.stamp), let held = state.secondaryPlaces[key] {
                 let rival = state.entries[Int(held)]
-                let rivalRank = entry.key.excludes(entry.value, rival.key, rival.value) ? rank : Key.rank(rival.value)
+                let rivalRank =
+                    entry.key.excludes(entry.value, rival.key, rival.value) ? rank : Key.rank(rival.value, rival.stamp)
                 let loses = (rivalRank ?? 0, rival.stamp) >= (rank, entry.stamp)
-                if held != place { state.runnersUp[key] = loses ? place : held }
+                if held != place {
+                    state.runnersUp[key] = loses ? place : held
+                    if Key.notesLosers { state.losers.insert(loses ? entry.key : rival.key) }
+                }
                 if loses { continue }
             }
             (state.secondaryPlaces[key], hasWon) = (place, true)
@@ -248,6 +256,7 @@ final class LearnedRows<Key: LearnedKey>: RowTable {
         dropSecondaryKeys(&state, place)
         bounds.give(back: entry.key.port(entry.value))
         state.places[entry.key] = nil
+        if !state.losers.isEmpty { state.losers.remove(entry.key) }
         if let list = entry.key.list {
             state.lists[list]?.removeAll { $0 == place }
             if state.lists[list]?.isEmpty == true { state.lists[list] = nil }
@@ -258,15 +267,11 @@ final class LearnedRows<Key: LearnedKey>: RowTable {
     }
 
     /// Records what packets on this host teach.
-    ///
-    /// - Parameter after: a stamp that the entry must outdate, even if its value is unchanged.
-    func learn(_ key: Key, _ value: Key.Value, after: RowStamp? = nil, now: UInt64, _ newEntries: inout NewLogEntries)
-        -> LearnOutcome
-    {
+    func learn(_ key: Key, _ value: Key.Value, now: UInt64, _ newEntries: inout NewLogEntries) -> LearnOutcome {
         state.withLock { state in
             let known = state.places[key].map { state.entries[Int($0)] }
-            if let known, known.value == value, after == nil, let place = state.places[key] {
-                if Key.rank(value) != nil { claimSecondaryKeys(&state, place) }
+            if let known, known.value == value, let place = state.places[key] {
+                if Key.rank(value, known.stamp) != nil { claimSecondaryKeys(&state, place) }
                 state.entries[Int(place)].used = max(known.used, now)
                 state.entries[Int(place)].isConfirming = false
                 state.entries[Int(place)].isOwn = true
@@ -278,7 +283,7 @@ final class LearnedRows<Key: LearnedKey>: RowTable {
                 announce(&state, place, &newEntries)
                 return .known
             }
-            let stamp = state.stamps.next(after: max(known?.stamp ?? .none, after ?? .none), now: now)
+            let stamp = state.stamps.next(after: known?.stamp ?? .none, now: now)
             let entry = Entry(
                 key: key, value: value, stamp: stamp, used: now,
                 lastNotified: now, replicatedUse: now, isOwn: true)
@@ -415,7 +420,7 @@ final class LearnedRows<Key: LearnedKey>: RowTable {
                     known.value == value || Key.digest(value) < Key.digest(known.value)
                 {
                     guard known.value == value else { return false }
-                    let hasWon = Key.rank(value) != nil && claimSecondaryKeys(&state, place)
+                    let hasWon = Key.rank(value, stamp) != nil && claimSecondaryKeys(&state, place)
                     guard used > known.replicatedUse else { return hasWon }
                     effect = .changed
                     state.entries[Int(place)].replicatedUse = used

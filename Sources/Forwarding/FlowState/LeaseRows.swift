@@ -26,7 +26,7 @@ struct LeaseKey: LearnedKey {
         LeaseKey.holder(value.lease.client, bridge: bridge).map { [$0, LeaseKey.place(value.port, family)] } ?? []
     }
     /// By stamp, so that all hosts agree on a port's latest lease, and the one before counts again when that moves away.
-    static func rank(_ value: Value) -> Int? { 0 }
+    static func rank(_ value: Value, _ stamp: RowStamp) -> UInt64? { 0 }
     /// Secondary key that finds the address leased last at a port.
     static func place(_ port: Tag, _ family: AddressFamily) -> UInt64 {
         mix(port.bits, family == .ipv4 ? 0xd4c9_0000_0000_0041 : 0xd4c9_0000_0000_0061)

@@ -10,7 +10,7 @@ struct LoanKey: LearnedKey {
     static var kind: RowKind { .loan }
     static var limits: LearnedLimits { (StateLimits.loans, StateLimits.loansPerRouter) }
     static func lifetime(_ value: PortLoan) -> UInt64 { StateLimits.loanLifetimeNanoseconds }
-    static func rank(_ value: PortLoan) -> Int? { 0 }
+    static func rank(_ value: PortLoan, _ stamp: RowStamp) -> UInt64? { 0 }
     static func digest(_ value: PortLoan) -> UInt64 { value.borrowerTag.bits }
     var digestKey: UInt64 { tag.bits }
     var family: AddressFamily { group.address.family }

@@ -113,14 +113,6 @@ extension StateTable {
         return row.map(StoredRecord.init)
     }
 
-    /// Another live record whose requests reach a connection's first device with the same tuple.
-    package func rival(of record: StoredRecord) -> StoredRecord? {
-        guard let row = record.rows.first else { return nil }
-        let key = EntryKey.secondaryKey(of: row.tuple, in: row.zone)
-        let rows = [entries.entry(secondaryKey: key), entries.runnerUp(secondaryKey: key)]
-        return rows.compactMap(\.self).first { $0.key != record.key }.map(StoredRecord.init)
-    }
-
     package func owner(of tuple: ConnectionTuple, in device: Tag) -> Tag? {
         liveRecord(of: tuple, in: device)?.key.owner
     }
@@ -142,12 +134,9 @@ extension StateTable {
     package var recordPlaces: Int { entries.placeCount }
 
     /// Writes a record. An unchanged one is replicated only eight times in its lifetime. Returns the tags of a changed one.
-    ///
-    /// - Parameter after: the stamp of another connection's record that this one must outdate.
-    package func publish(
-        _ key: EntryKey, _ record: EntryRecord, used: UInt64, after: RowStamp? = nil, newEntries: inout NewLogEntries
-    ) -> [Tag] {
-        entries.learn(key, record, after: after, now: used, &newEntries) == .news ? key.tags(record) : []
+    package func publish(_ key: EntryKey, _ record: EntryRecord, used: UInt64, newEntries: inout NewLogEntries) -> [Tag]
+    {
+        entries.learn(key, record, now: used, &newEntries) == .news ? key.tags(record) : []
     }
 
     /// Appends the records that another host queries with their rows, and the end of one that the query has shown to be outdated.

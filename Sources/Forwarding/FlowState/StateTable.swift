@@ -72,7 +72,7 @@ package final class StateTable: FlowStateView {
             if let old, let new,
                 (old.isOwnedByEntry, old.host, old.charged) == (new.isOwnedByEntry, new.host, new.charged),
                 old.path == new.path, old.traits == new.traits, old.phase.hasEnded == new.phase.hasEnded,
-                old.isAcceptedAtEdge == new.isAcceptedAtEdge
+                old.isOpenedAtEdge == new.isOpenedAtEdge
             {
                 return
             }
@@ -115,7 +115,7 @@ package final class StateTable: FlowStateView {
     }
 
     /// Clock of this host's stamps, milliseconds since 1970. Other hosts follow it.
-    func clock(now: UInt64) -> UInt64 { stamps.withLock { $0 }.milliseconds(now: now) }
+    package func clock(now: UInt64) -> UInt64 { stamps.withLock { $0 }.milliseconds(now: now) }
 
     /// Follows another host's clock if that is ahead.
     func follow(clock milliseconds: UInt64, now: UInt64) { stamps.withLock { $0 }.follow(milliseconds, now: now) }

@@ -58,6 +58,8 @@ package protocol FlowStateView: AnyObject, Sendable {
     func record(of tuple: ConnectionTuple, sentBy port: Tag) -> (key: EntryKey, value: EntryRecord)?
     /// Whether there are several such records: the connections have collided, and one has yet to get another source port.
     func hasRivalRecords(of tuple: ConnectionTuple, sentBy port: Tag) -> Bool
+    /// Whether a SYN that collides at its server has the client tuple of the connection there, and came in by another edge.
+    func isReconnect(_ request: ConnectionTuple, to server: Tag, claimant: UInt32) -> Bool
     /// The port that owns the live record of a connection whose packets reach a device with this tuple.
     func owner(of tuple: ConnectionTuple, in device: Tag) -> Tag?
     /// Whether another port owns a live record of the clients with a ``Tag/clients(around:length:of:)``.
@@ -102,6 +104,7 @@ extension FlowStateView {
     package func isStoppedForLong(_ host: Tag) -> Bool { false }
     package func record(of tuple: ConnectionTuple, sentBy port: Tag) -> (key: EntryKey, value: EntryRecord)? { nil }
     package func hasRivalRecords(of tuple: ConnectionTuple, sentBy port: Tag) -> Bool { false }
+    package func isReconnect(_ request: ConnectionTuple, to server: Tag, claimant: UInt32) -> Bool { false }
     package func owner(of tuple: ConnectionTuple, in device: Tag) -> Tag? { nil }
     package func hasOwners(of clients: Tag, besides owner: Tag) -> Bool { false }
     package func isRestoring(_ port: UInt32) -> Bool { false }

@@ -91,6 +91,8 @@ extension Situation {
     /// For such a packet, if a device would reply to it. A reset must not end a connection that a silent host knows.
     package func ruleBeforeRejecting() -> Ruling {
         guard isTCP, packet != .syn else { return Ruling(.proceed, because: .unknownConnection) }
+        // It may have overtaken the rows of its SYN, and its sender repeats it.
+        if packet == .synACK { return Ruling(.drop, because: .unknownSYN) }
         if isBehind { return Ruling(.drop, because: .nodeStarting) }
         if replication.contains(.hasSilentHost) { return Ruling(.drop, because: .hostSilent) }
         return Ruling(.proceed, because: .unknownConnection)

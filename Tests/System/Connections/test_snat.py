@@ -1,11 +1,12 @@
 """Router SNAT for a busy workload, which borrows ports so that flows translate its connections."""
 
 import socket
+from itertools import product
 
 from cluster import SLOWNESS
 from harness.lan import sh, socket_at
-from harness.server_pool import PORT, exchange
-from harness.shop import TCP, restart
+from harness.server_pool import FAMILIES, PORT, Connection, exchange
+from harness.shop import TCP, UDP, restart
 from harness.uplink_site import CLIENT, SNAT, UPLINKS, UplinkSite
 from pytest import fixture, mark, raises
 
@@ -42,6 +43,21 @@ def test_connections_survive_uplink_changes_a_restart_and_a_migration(lan, site,
         connection.reply()
     connections += open_with_loans(site, family)
     exchange(connections)
+
+
+@mark.parametrize("family", [4, 6])
+def test_privileged_source_ports_stay_privileged(site, family):
+    open_with_loans(site, family)
+    for protocol, port in product((TCP, UDP), (123, 700, 1023)):
+        with socket_at(site.servers[0].place, FAMILIES[family], protocol) as client:
+            client.settimeout(10 * SLOWNESS)
+            client.bind(("", port))
+            client.connect((CLIENT[family], PORT))
+            client.send(b"?")
+            listener = site.outside[family, protocol]
+            server, seen = listener.accept() if protocol == TCP else (listener, listener.recvfrom(9)[1])
+            assert seen[0] == SNAT[family] and seen[1] < 1024
+            Connection(client, server, seen).reply()
 
 
 def test_connections_keep_their_address_when_another_rule_takes_over(site):

@@ -2,6 +2,8 @@
 
 import select
 import socket
+import sqlite3
+from contextlib import closing
 from dataclasses import dataclass
 from itertools import count, product
 
@@ -80,3 +82,13 @@ class ServerPool:
             return all(f":{connection.client.getsockname()[1]} " in listed for connection in connections)
 
         wait_until(are_replicated, f"the connections' records on {host}", 20 * SLOWNESS, pause=0.2)
+
+    def await_journal(self, connections, host):
+        """Waits until a crash would leave the connections on a host's disk."""
+        ports = {connection.client.getsockname()[1] for connection in connections}
+
+        def are_saved():
+            with closing(sqlite3.connect(f"file:{self.lan.data(host)}/flowstate.db?mode=ro", uri=True)) as journal:
+                return ports <= {port for port, in journal.execute("select sourcePort from rows")}
+
+        wait_until(are_saved, f"the connections in the journal of {host}", 20 * SLOWNESS, pause=0.2)

@@ -8,6 +8,7 @@ import Wire
 /// Records of conntrack entries, and queries for them, as other hosts send them.
 @Suite struct RecordTests {
     private static let now: UInt64 = 1_000_000_000
+    private static let opened: UInt64 = 1_700_000_000_500
 
     private static func tuple(to last: UInt32, port: UInt16) -> ConnectionTuple {
         ConnectionTuple(
@@ -29,7 +30,7 @@ import Wire
             translated: delivered, label: TrackingLabel(isClient: true, peer: 100), phase: .open, lifetimeSeconds: 600,
             server: Wire.Tag(bits: 2), delivered: delivered, claimant: 1, host: Wire.Tag(bits: 3),
             charged: ConnectionOwner(tenant: Wire.Tag(bits: 4)), path: PackedPath(rows, after: key.tuple))
-        record.traits = .serverOwnsAddress
+        (record.traits, record.opened) = (.serverOwnsAddress, Self.opened)
         var entries = NewLogEntries()
         table.set(RowStamps(origin: 1, offset: 1_700_000_000_000_000_000))
         _ = table.publish(key, record, used: Self.now, newEntries: &entries)
@@ -65,6 +66,48 @@ import Wire
         record.phase = .closed
         _ = table.publish(key, record, used: Self.now, newEntries: &entries)
         #expect(!table.hasOwners(of: clients, besides: otherPort) && table.owner(of: key.tuple, in: router) == nil)
+    }
+
+    /// Publishes the same tuples at another edge.
+    private func publishRival(_ change: (inout EntryRecord) -> Void) throws -> StoredRecord {
+        var (record, entries) = (try #require(table.record(key)?.value), NewLogEntries())
+        change(&record)
+        let rival = EntryKey(owner: Wire.Tag(bits: 5), key.tuple)
+        _ = table.publish(rival, record, used: Self.now, newEntries: &entries)
+        return try #require(table.record(rival))
+    }
+
+    @Test func `the later connection wins once it is answered, whichever record was written last`() throws {
+        let own = try #require(table.record(key))
+        let syn = try publishRival { ($0.phase, $0.opened, $0.claimant) = (.synSent, Self.opened + 1, 9) }
+        #expect(table.successor(of: own) == nil)
+        #expect(table.isReconnect(delivered, to: own.value.server, claimant: 9))
+        #expect(!table.isReconnect(delivered, to: own.value.server, claimant: 1))
+
+        _ = try publishRival { $0.opened = Self.opened + 1 }
+        var (renewed, entries) = (own.value, NewLogEntries())
+        renewed.phase = .closing
+        _ = table.publish(key, renewed, used: 9 * Self.now, newEntries: &entries)
+        #expect(table.successor(of: own)?.key == syn.key)
+        #expect(table.owner(of: key.tuple, in: rows[0].zone) == syn.key.owner)
+        #expect(table.takeContestedRecords().contains { $0.key == key })
+    }
+
+    @Test func `a record without an opening time supersedes none`() throws {
+        let older = try publishRival { $0.opened = nil }
+        #expect(older.opened > Self.opened)
+        #expect(table.successor(of: try #require(table.record(key))) == nil)
+    }
+
+    @Test func `equal tuples of different devices and servers are no rivals`() throws {
+        let path = PackedPath([.connection(key.tuple, zone: Wire.Tag(bits: 70))], after: key.tuple)
+        let other = try publishRival { ($0.opened, $0.server, $0.path) = (Self.opened + 1, Wire.Tag(bits: 20), path) }
+        #expect(!other.supersedes(try #require(table.record(key))))
+    }
+
+    @Test func `a reader that doesn't know the opening time takes it for a damaged row`() throws {
+        let path = try #require(table.record(key)).value.path
+        #expect(PackedPath(bytes: path.bytes + [1, 2, 3, 4, 5, 6]).rows(after: key.tuple) == rows)
     }
 
     @Test func `a burst of records leaves no memory behind`() throws {

@@ -22,7 +22,7 @@ import Testing
     private static let situations: [Situation] = packets.flatMap { packet in
         (0...UInt8.max).map(Situation.Rows.init).filter { $0.contains(.missing) || !$0.contains(.untranslated) }
             .flatMap { rows in
-                (0..<8).map { replication in
+                (0..<UInt8(8)).map { replication in
                     var situation = packet
                     (situation.rows, situation.replication) = (rows, Situation.Replication(rawValue: replication))
                     return situation
@@ -139,7 +139,7 @@ import Testing
         expectAll { situation in
             guard situation.replication == .hasOtherHosts, !situation.isFirstFragment else { return true }
             let mayDrop = situation.rows.isSuperset(of: [.missing, .delivered]) && situation.packet != .datagram
-            return situation.ruleBeforeRejecting().action == .proceed
+            return (situation.ruleBeforeRejecting().action == .drop) == (situation.packet == .synACK)
                 && Self.evidence.allSatisfy { mayDrop || situation.ruleBeforeForwarding($0).action == .proceed }
         }
     }

@@ -42,7 +42,7 @@ import Wire
     }
 
     @Test func `a port that is forwarded for some peers is kept only toward them`() throws {
-        #expect(try #require(externalPort(of: "pbx", "10.0.1.11", 500, toward: "203.0.113.9")) >= 1024)
+        #expect(try #require(externalPort(of: "pbx", "10.0.1.11", 500, toward: "203.0.113.9")) != 500)
         #expect(externalPort(of: "pbx", "10.0.1.11", 500, toward: "203.0.113.8") == 500)
     }
 

@@ -241,7 +241,8 @@ struct TranslationModel {
         if wish == nil, from == out, !isDirect {
             wish =
                 isSeen(sent, in: out)
-                ? ([sent.source], PortRange(1024, 32_767)) : ([address(of: out)], .translation)
+                ? ([sent.source], real.privilegedSubstitutes == nil ? PortRange(1024, 32_767) : PortRange(600, 1023))
+                : ([address(of: out)], real.privilegedSubstitutes == nil ? .translation : PortRange(1, 1023))
         }
         let hasPorts = [1, 6, 17, 132].contains(tuple.ipProtocol)
         guard let wish else {
@@ -259,8 +260,9 @@ struct TranslationModel {
         return .masked(out, sent, wish.0, wish.1)
     }
 
-    /// SNAT may keep a privileged source port if a rule forwards this peer's requests to the workload.
+    /// A privileged source port stays privileged. Another may become so if a rule forwards this peer's requests to the workload.
     private func defaultPorts(for tuple: ConnectionTuple) -> PortRange {
+        if tuple.ipProtocol != 1, (1..<1024).contains(tuple.sourcePort) { return PortRange(1, 1023) }
         let isForwarded = translation.rules.contains { rule in
             guard case .destination(let target) = rule.action, target.first == tuple.source else { return false }
             guard let sources = rule.condition.sources, !sources.isInverted else { return true }

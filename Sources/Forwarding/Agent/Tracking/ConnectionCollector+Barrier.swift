@@ -24,7 +24,7 @@ package struct BarrierCounters: Sendable {
 ///
 /// 1. Close the zone. Packets without an entry are held.
 /// 2. Ask the other hosts to publish their connections with its port. The port's last host first stops committing.
-/// 3. Insert claimed and answered connections before others, and newer before older. Servers' entries follow from the same records.
+/// 3. Insert claimed and answered connections before others, and later before earlier. Servers' entries follow from the same records.
 /// 4. Add the sentinel, and open.
 extension ConnectionCollector {
     struct Barrier {
@@ -154,18 +154,19 @@ extension ConnectionCollector {
                     && (zoneOfPort[key.owner] != nil || zoneOfPort[record.server] != nil)
             }
             var entries: [DatapathConnection] = []
-            let ranked = records.filter { !contradictsRows($0) && !isSuperseded($0) }.map {
+            let ranked = records.filter { !contradictsRows($0) && state.successor(of: $0) == nil }.map {
                 // An earlier restore may have let the server reply, after the owner's host has answered.
                 let mayBeAnswered = isOutdated($0) || hasServerEntry(of: $0, in: zoneOfPort[$0.value.server], now: now)
                 return (rank: rank(of: $0, mayBeAnswered: mayBeAnswered), record: $0)
             }
-            for var record in ranked.sorted(by: { ($0.rank, $0.record.stamp) > ($1.rank, $1.record.stamp) }).map(
-                \.record)
-            {
-                if hasLostServerTuple(record) || mayHaveExpired(record, now: now) {
+            let order = ranked.sorted {
+                ($0.rank, $0.record.opened, $0.record.stamp) > ($1.rank, $1.record.opened, $1.record.stamp)
+            }
+            for var record in order.map(\.record) {
+                if mayHaveExpired(record, now: now) {
                     // If its tuple is taken, its next datagram then gets another source port.
                     record.value.phase = .unanswered
-                } else if isOutdated(record) {
+                } else if isOutdated(record), !mayHaveCollided(record) {
                     // The connection may have gone on in an entry that was lost.
                     if record.value.phase.isHalfOpen { record.value.phase = .open }
                     if record.value.phase == .unanswered { record.value.phase = .answered }
@@ -205,8 +206,8 @@ extension ConnectionCollector {
         }
     }
 
-    /// Decides between records with one tuple: first what the server's zone has claimed, then answered connections, then
-    /// those that may have been answered since their record was written.
+    /// Decides between records with one tuple: first what the server's zone has claimed, then connections that are
+    /// answered, or may have been since their record was written.
     private func rank(of record: StoredRecord, mayBeAnswered: Bool) -> Int {
         let claim = state.record(EntryKey(owner: record.value.server, record.value.delivered))?.value
         // A claim outlasts the handshake that it was written for, and the server may have given the tuple to another client since.
@@ -217,15 +218,15 @@ extension ConnectionCollector {
             return 0
         }
         if record.value.phase.isAnswered { return 2 }
-        guard mayBeAnswered else { return 0 }
-        guard let rival = state.liveRecord(of: record.value.delivered.reversed, sentBy: record.value.server),
-            rival.key != record.key
-        else { return 1 }
-        // The newer record wins if the rival's end may have been missed: it is half-closed, or its client has sent a new SYN.
-        let isReopened =
-            rival.key.tuple == record.key.tuple && rival.value.hasNamedEdge && record.value.phase.isHalfOpen
-            && record.used >= rival.used
-        return rival.value.phase == .closing || isReopened ? 2 : 1
+        return mayBeAnswered ? (mayHaveCollided(record) ? 1 : 2) : 0
+    }
+
+    /// Whether an unanswered connection has the server tuple of another client tuple's connection, which is answered.
+    private func mayHaveCollided(_ record: StoredRecord) -> Bool {
+        guard !record.value.phase.isAnswered,
+            let holder = state.liveRecord(of: record.value.delivered.reversed, sentBy: record.value.server)
+        else { return false }
+        return holder.value.phase.isAnswered && holder.key.tuple != record.key.tuple
     }
 
     /// Whether a server's zone has given the tuple of a record's SYN to that record's owner.
@@ -234,23 +235,6 @@ extension ConnectionCollector {
             let entry = tracker.find(record.value.delivered, in: zone, now: now)
         else { return false }
         return !entry.label.isClient && entry.label.claimant == record.value.claimant
-    }
-
-    /// Whether the owner has given a record's translated tuple to a later connection.
-    private func isSuperseded(_ record: StoredRecord) -> Bool {
-        guard let holder = state.liveRecord(of: record.value.translated.reversed, receivedBy: record.key.owner) else {
-            return false
-        }
-        return holder.key.owner == record.key.owner && holder.stamp > record.stamp && !contradictsRows(holder)
-    }
-
-    /// Whether the server has since answered another UDP session with a record's tuple.
-    func hasLostServerTuple(_ record: StoredRecord) -> Bool {
-        guard record.value.phase == .answered, record.value.isOwnedByEntry,
-            let holder = state.liveRecord(of: record.value.delivered.reversed, sentBy: record.value.server)
-        else { return false }
-        return holder.key.tuple != record.key.tuple && holder.value.phase == .answered && holder.stamp > record.stamp
-            && holder.used > record.used
     }
 
     /// Other hosts keep the record of a UDP session for a while after the session and its server's entry have expired.

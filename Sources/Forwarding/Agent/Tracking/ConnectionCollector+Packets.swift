@@ -39,9 +39,10 @@ extension ConnectionCollector {
     ///   window that it has seen, as after a packet that bypassed the zone.
     func restore(for key: FlowKey, _ pass: TrackingPass, at port: Tag, mayHaveEntry: Bool, now: UInt64) -> Bool {
         let (tuple, zone) = (key.tuple, pass.zone)
-        let record =
+        var record =
             pass.kind == .sent
             ? state.liveRecord(of: tuple, sentBy: port) : state.liveRecord(of: tuple, receivedBy: port)
+        if record.flatMap(state.successor) != nil { record = nil }
         guard record != nil || mayHaveEntry else { return false }
         let wanted = record.map {
             $0.key.owner == port ? DatapathConnection(client: $0, in: zone) : DatapathConnection(server: $0, in: zone)
@@ -123,6 +124,7 @@ extension ConnectionCollector {
     }
 
     /// Gives a new connection another source port, because its server has one with the same tuple. Returns the port.
+    /// A client that reconnects by another edge keeps its port.
     func changeSourcePort(
         of request: FlowKey, _ hints: [EntryQuery.Hint], isPublished: Bool, serverKey: UInt32, now: UInt64
     ) -> UInt16? {
@@ -134,10 +136,11 @@ extension ConnectionCollector {
                 else { continue }
                 let known = record(of: entry, at: owner, batch.view)
                 // The server's entry is outdated instead, which the record corrects.
-                if entry.phase.isAnswered, !request.isSYN, known.map(hasLostServerTuple) != true {
+                if entry.phase.isAnswered, !request.isSYN, known.flatMap(state.successor) == nil {
                     publish(entry, &batch)
                     return nil
                 }
+                if publishesReconnect(entry, as: request, serverKey: serverKey, &batch) { return request.sourcePort }
                 tracker.remove(entry)
                 (entry.used, entry.phase) = (now, request.isSYN ? .synSent : .unanswered)
                 for attempt in 0..<UInt64(16) {
@@ -149,5 +152,22 @@ extension ConnectionCollector {
             }
             return nil
         }
+    }
+
+    /// Tells a server's host that a returned SYN is no collision, if the connection that has its tuple there had the same client
+    /// tuple at another edge. Returns whether to send the SYN again. Its TTL bounds the attempts.
+    func publishesReconnect(_ entry: DatapathConnection, as request: FlowKey, serverKey: UInt32, _ batch: inout Batch)
+        -> Bool
+    {
+        let fabric = batch.view.fabric
+        guard request.isSYN, request.ipTTL > 16, let port = batch.view.port(entry.zone),
+            let server = fabric.port(ofKey: serverKey),
+            let holder = state.liveRecord(of: request.tuple.reversed, sentBy: fabric.trackingID(of: server)),
+            holder.key.tuple == entry.tuple, holder.key.owner != fabric.trackingID(of: port), holder.value.mayMove,
+            holder.value.charged.tenant == fabric.owner(of: port, serving: server).tenant
+        else { return false }
+        publish(entry, &batch)
+        batch.sendFirst(toHostOf: serverKey)
+        return true
     }
 }

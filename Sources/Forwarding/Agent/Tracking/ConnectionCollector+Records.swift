@@ -115,7 +115,6 @@ extension ConnectionCollector {
         case .blocked: record = record ?? makeRecord(of: entry, at: port, nil, view)
         }
         guard var record else { return }
-        if record.hasNamedEdge, hasSuccessorElsewhere(entry, key, record) { return remove(entry, &batch) }
         (record.phase, record.host) = (entry.phase, view.host)
         if record.hasNamedEdge, wasAnsweredElsewhere(entry, key, record) {
             markAnswered(entry, now: batch.now)
@@ -128,11 +127,7 @@ extension ConnectionCollector {
             record.traits.insert(.singleExchange)
         }
         record.lifetimeSeconds = lifetimeSeconds(of: record)
-        // A restore prefers the newer of two records with one server's tuple. The rival's connection may have ended unseen.
-        let rival = state.liveRecord(of: record.delivered.reversed, sentBy: record.server).flatMap {
-            $0.key != key && $0.used < entry.used && entry.phase.isAnswered ? $0.stamp : nil
-        }
-        batch.news.formUnion(state.publish(key, record, used: entry.used, after: rival, newEntries: &batch.entries))
+        batch.news.formUnion(state.publish(key, record, used: entry.used, newEntries: &batch.entries))
     }
 
     /// Records a server's entry that is about to be lost, if it has no reply yet. The owners of such a connection and of one
@@ -174,6 +169,8 @@ extension ConnectionCollector {
             lifetimeSeconds: UInt32(lifetime(of: entry, for: owner) / 1_000_000_000),
             server: server.map(fabric.trackingID(of:)) ?? Tag(bits: 0), delivered: path?.delivered ?? entry.translated,
             claimant: claimant, host: view.host, charged: owner, path: PackedPath(rows, after: entry.tuple))
+        let known = state.record(EntryKey(owner: fabric.trackingID(of: port), entry.tuple))
+        record.opened = known.flatMap { entry.continues($0) ? $0.opened : nil } ?? state.clock(now: entry.used)
         if let path, path.acceptsAnyEdge { record.server = fabric.device(of: path.server) }
         if fabric.isExternal(entry.tuple, at: port) { record.traits.insert(.external) }
         if fabric.has(entry.tuple.source, port, state) { record.traits.insert(.clientOwnsAddress) }
@@ -263,12 +260,7 @@ extension ConnectionCollector {
                 newEntries: &batch.entries)
         else { return false }
         batch.news.formUnion(news)
-        let fabric = batch.view.fabric
-        if let server = fabric.port(ofKey: record.label.peer), case let host = fabric.ports[Int(server.value)].host,
-            host >= 0, let peer = batch.view.peers[fabric.hostNames[Int(host)]], !batch.urgent.contains(peer)
-        {
-            batch.urgent.append(peer)
-        }
+        batch.sendFirst(toHostOf: record.label.peer)
         guard batch.view.scope.hasRecords else { return true }
         var reserved = record
         (reserved.label.peer, reserved.claimant) = (TrackingLabel.reservationPeer, TrackingLabel.reservationPeer)
@@ -351,6 +343,18 @@ extension ConnectionCollector {
     }
 }
 
+extension ConnectionCollector.Batch {
+    /// Has the batch's rows and records reach a server's host ahead of the next packet.
+    mutating func sendFirst(toHostOf serverKey: UInt32) {
+        let fabric = view.fabric
+        guard let server = fabric.port(ofKey: serverKey), case let host = fabric.ports[Int(server.value)].host,
+            host >= 0,
+            let peer = view.peers[fabric.hostNames[Int(host)]], !urgent.contains(peer)
+        else { return }
+        urgent.append(peer)
+    }
+}
+
 extension ConnectionCollector.View {
     fileprivate func hasPortWithoutZone(_ key: UInt32, _ trackingID: Tag) -> Bool {
         guard let port = fabric.port(ofKey: key), fabric.trackingID(of: port) == trackingID else { return false }
@@ -385,6 +389,12 @@ extension DatapathConnection {
 
     func isCopied(by record: EntryRecord) -> Bool {
         (translated, label.peer, label.target) == (record.translated, record.label.peer, record.label.target)
+    }
+
+    /// Whether the entry is that of a record's connection, and not of a later one with the same tuples.
+    func continues(_ record: StoredRecord) -> Bool {
+        label.isClient && tuple == record.key.tuple && isCopied(by: record.value) && !record.value.phase.hasEnded
+            && (!phase.isHalfOpen || record.value.phase.isHalfOpen)
     }
 
     /// An answered DNS query isn't worth a record.

@@ -32,28 +32,23 @@ extension ConnectionCollector {
         }
     }
 
-    /// Removes the half-closed entries whose clients have just opened the same tuple at another edge. Their end was missed, and
-    /// their successors may move here.
-    func removePredecessors(of accepted: [EntryKey], now: UInt64) {
-        let predecessors = accepted.compactMap(state.record).compactMap { successor -> EntryKey? in
-            guard now < successor.used + 2 * Self.barrierNanoseconds, let old = state.rival(of: successor),
-                old.key.tuple == successor.key.tuple, old.value.phase == .closing, old.stamp < successor.stamp
-            else { return nil }
-            return old.key
-        }
-        if predecessors.isEmpty { return }
+    /// Removes this host's entries that have a successor, and ends their records. Sweeps would skip them, because they are idle.
+    func endSuperseded(among records: [StoredRecord], now: UInt64) {
+        if records.isEmpty { return }
         withBatch(now) { batch in
             let zones = batch.view.zonesByTrackingID(batch.view.keys.keys)
-            for key in predecessors {
-                guard let zone = zones[key.owner], let entry = tracker.find(key.tuple, in: zone, now: now),
-                    entry.label.isClient, !entry.label.isReservation, entry.phase == .closing
-                else { continue }
-                remove(entry, &batch)
+            for record in records {
+                guard let zone = zones[record.key.owner], state.successor(of: record) != nil else { continue }
+                // The client may have returned with yet another connection, which has no record yet.
+                if let entry = tracker.find(record.key.tuple, in: zone, now: now), entry.continues(record) {
+                    tracker.remove(entry)
+                }
+                end(record, &batch)
             }
         }
     }
 
-    /// The same for closed entries, which have no live records. They would send a successor's packets to their own server.
+    /// Removes closed entries, which have no live records. They would send a successor's packets to their own server.
     /// The successor's SYN is enough, because conntrack also replaces a closed entry on a SYN.
     func removeClosedPredecessors(of opened: [EntryKey], now: UInt64) {
         if opened.isEmpty { return }
@@ -84,16 +79,6 @@ extension ConnectionCollector {
                 tracker.remove(entry)
             }
         }
-    }
-
-    /// Whether the client has since opened a TCP connection with the same tuple at another edge.
-    func hasSuccessorElsewhere(_ entry: DatapathConnection, _ key: EntryKey, _ record: EntryRecord) -> Bool {
-        guard key.tuple.ipProtocol == IPProtocol.tcp, let row = record.path.rows(after: key.tuple).first,
-            let other = state.liveRecord(of: row.tuple, in: row.zone)
-        else { return false }
-        return other.key.tuple == key.tuple && other.key.owner != key.owner && other.value.isOwnedByEntry
-            && other.value.hasNamedEdge
-            && other.value.phase == .open && other.used > entry.used + Self.barrierNanoseconds
     }
 
     /// Whether an unanswered entry continues a UDP session that got its replies at another edge. It must not expire sooner for that.

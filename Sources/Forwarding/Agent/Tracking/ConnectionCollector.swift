@@ -211,11 +211,11 @@ package final class ConnectionCollector: Sendable {
             }
             noticeFlush(now: now)
             let deadline = advanceBarriers(&progress, now: now)
-            let moves = state.clientMoves.takeNews()
+            let (moves, contested) = (state.clientMoves.takeNews(), state.takeContestedRecords())
             if isIdle { return now + 8 * Self.stepInterval }
             publishYoung(&progress, now: now)
             followTakeovers(moves.takeovers, now: now)
-            removePredecessors(of: moves.accepted, now: now)
+            endSuperseded(among: contested, now: now)
             removeClosedPredecessors(of: moves.opened, now: now)
             keepServerEntries(of: moves.handedOver, now: now)
             if !moves.prefixes.isEmpty { post(.invalidate(moves.prefixes)) }

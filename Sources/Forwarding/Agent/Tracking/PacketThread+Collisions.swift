@@ -59,7 +59,11 @@ extension PacketThread {
             }
         case .changeSourcePort(let server, .reserved):
             if resendsAfterHandOver(packet.key, to: server) { break }
-            if reopensByRows(packet, to: server, thread) { return false }
+            let returned = returnedRequest(packet.key, from: server)
+            if let reservation = returned?.reservation, resendsReconnect(packet.key, of: reservation, to: server) {
+                break
+            }
+            if let returned, reopensByRows(packet, returned, thread) { return false }
             simulator.refuse(.portsExhausted)
         case .changeSourcePort(let server, let kind):
             var reply = packet.key.reply
@@ -94,28 +98,51 @@ extension PacketThread {
         return true
     }
 
+    /// A request of this host that rows own, and that its server has returned.
+    private struct ReturnedRequest {
+        var client: PortIndex
+        /// As the client sent it.
+        var request: FlowKey
+        var reservation: DatapathConnection?
+        var life: ConnectionLife?
+    }
+
+    /// Overwrites the verdict.
+    private func returnedRequest(_ key: FlowKey, from server: PortIndex) -> ReturnedRequest? {
+        guard let (exit, request) = simulator.sender(of: key, to: server) else { return nil }
+        // Replies may leave by another uplink.
+        let client =
+            ([exit] + epoch.fabric.failoverPeers(of: exit)).first { entry(of: request.tuple, at: $0) != nil } ?? exit
+        guard epoch.fabric.ports[Int(client.value)].attachment == .local else { return nil }
+        // A verdict that waits for the client's MAC lists no rows.
+        let life = simulator.verdict.translations.first.flatMap { state.life(of: $0) }
+        return ReturnedRequest(
+            client: client, request: request, reservation: entry(of: request.tuple, at: client), life: life)
+    }
+
+    /// Sends a returned SYN once more if its client has only reconnected by another edge.
+    private func resendsReconnect(_ syn: FlowKey, of reservation: DatapathConnection, to server: PortIndex) -> Bool {
+        let key = epoch.fabric.ports[Int(server.value)].tunnelKey
+        guard let collector,
+            collector.withBatch(now, { collector.publishesReconnect(reservation, as: syn, serverKey: key, &$0) })
+        else { return false }
+        simulator.simulateResent(SimulatedPacket(syn), as: .reserved, from: syn.sourcePort, to: server)
+        return true
+    }
+
     /// Decides a returned request again, as its client sent it, and without the source port that it had.
-    private func reopensByRows(_ packet: borrowing UpcallPacket, to server: PortIndex, _ thread: any DatapathThread)
+    private func reopensByRows(
+        _ packet: borrowing UpcallPacket, _ returned: ReturnedRequest, _ thread: any DatapathThread
+    )
         -> Bool
     {
-        guard case (let exit, var request)? = simulator.sender(of: packet.key, to: server) else { return false }
-        func findReservation(at port: PortIndex) -> DatapathConnection? {
-            epoch.tracking.zones[epoch.fabric.tag(port)].flatMap {
-                collector?.tracker.find(request.tuple, in: $0, now: now)
-            }
-        }
-        // Replies may leave by another uplink.
-        let client = ([exit] + epoch.fabric.failoverPeers(of: exit)).first { findReservation(at: $0) != nil } ?? exit
-        guard epoch.fabric.ports[Int(client.value)].attachment == .local, let number = epoch.number(of: client) else {
-            return false
-        }
+        let (client, reservation, life) = (returned.client, returned.reservation, returned.life)
+        guard let number = epoch.number(of: client) else { return false }
         let zone = epoch.tracking.zones[epoch.fabric.tag(client)]
-        let reservation = findReservation(at: client)
+        var request = returned.request
         if let label = reservation?.label {
             (request.etherSource, request.etherDestination) = (label.clientMAC, label.nextHopMAC)
         }
-        // A verdict that waits for the client's MAC lists no rows.
-        let life = simulator.verdict.translations.first.flatMap { state.life(of: $0) }
         // Other hosts keep the rows of a session for longer than its record and its server's entry last.
         let hasRecord = state.liveRecord(of: request.tuple, sentBy: epoch.fabric.trackingID(of: client)) != nil
         let isEstablished = life?.isAnswered == true && (hasRecord || zone == nil)

@@ -55,10 +55,14 @@ extension PacketThread {
         guard !key.isSYN, key.trackingPass?.kind == .sent, let use = simulator.verdict.translations.first,
             !use.isNew, !use.isReturn, use.keepsSource, epoch.fabric.ports[Int(port.value)].isRouter
         else { return false }
-        let phase = state.life(of: use)?.phase
-        let isEnding = (key.trackingMatch == nil || use.changesEdge) && (phase == .closing || phase == .closed)
+        let life = state.life(of: use)
+        let isEnding =
+            (key.trackingMatch == nil || use.changesEdge) && (life?.phase == .closing || life?.phase == .closed)
         let owned = state.liveRecord(of: use.original, in: use.zone).flatMap { $0.value.isOwnedByEntry ? $0 : nil }
-        let hasSuccessor = owned?.used ?? 0 > state.life(of: use)?.used ?? 0
+        let hasSuccessor =
+            owned.map {
+                $0.opened > state.translationRow(ofReply: use.reply, zone: use.zone, now: now)?.stamp.milliseconds ?? 0
+            } ?? false
         // The rows of a hand-over may overtake its record, which the server's zone needs to accept the request.
         let awaitsRecord = key.trackingMatch == nil && owned?.rows.first.flatMap { state.life(of: $0, now: now) } != nil
         guard isEnding || hasSuccessor || awaitsRecord else { return false }
@@ -84,14 +88,14 @@ extension PacketThread {
     }
 
     /// The record of a connection that an entry at another edge owns. An edge may have missed the end of an earlier connection
-    /// with the same tuple, so the record that was used last counts.
+    /// with the same tuple, so the record that was opened last counts.
     func recordAtOtherEdge(of tuple: ConnectionTuple, than port: PortIndex) -> StoredRecord? {
         let fabric = epoch.fabric
         let others =
             fabric.isExternal(tuple, at: port) ? fabric.otherOutsidePorts(of: port) : fabric.failoverPeers(of: port)
         let edges = others + [port]
         let records = edges.compactMap { state.record(EntryKey(owner: fabric.trackingID(of: $0), tuple)) }
-        guard let latest = records.filter({ !$0.value.phase.hasEnded }).max(by: { $0.used < $1.used }),
+        guard let latest = records.filter({ !$0.value.phase.hasEnded }).max(by: { $0.opened < $1.opened }),
             latest.value.isOwnedByEntry, latest.key.owner != fabric.trackingID(of: port)
         else { return nil }
         return latest

@@ -57,8 +57,8 @@ extension PacketThread {
         let rival = state.rivalRecord(of: query.tuple, sentBy: query.sender).flatMap {
             $0.value.claimant == label.claimant ? $0 : nil
         }
-        let isSuperseded = record.label.isReservation && rival.map { $0.stamp > stored.stamp } == true
-        if !isSuperseded, isHandedOver || isPlain || record.claimant == label.claimant { return .sameOwner }
+        let hasLaterRival = record.label.isReservation && rival.map { $0.stamp > stored.stamp } == true
+        if !hasLaterRival, isHandedOver || isPlain || record.claimant == label.claimant { return .sameOwner }
         guard let rival else { return .otherOwner }
         simulate(packet, at: port, borrowing: rival.rows)
         return .sameOwner

@@ -97,7 +97,9 @@ package final class UserspaceTracker: ConnectionTracker {
             if commit.nat == .none || find(translated.reversed, in: commit.zone, now: now)?.tuple ?? tuple == tuple {
                 return insert(entry, tuple, translated, commit.zone) ? translated : nil
             }
-            translated.sourcePort = 1024 + UInt16(tuple.hash(seed &+ attempt) % 64_512)
+            // As in Linux, a privileged port stays privileged.
+            let ports: Range<UInt64> = tuple.sourcePort < 1024 ? 600..<1024 : 1024..<65_536
+            translated.sourcePort = UInt16(ports.lowerBound + tuple.hash(seed &+ attempt) % UInt64(ports.count))
         }
         return nil
     }

@@ -52,7 +52,7 @@ package struct TargetRecord: Sendable {
     /// The address that is translated, and where the new one comes from.
     package enum Kind: UInt8, Sendable { case destination, source, masquerade, pool }
     package var kind: Kind
-    /// Whether ports are translated as well.
+    /// Whether the rule names ports. Otherwise DNAT keeps the port, and SNAT takes one of the default range.
     package var hasPorts: Bool
     /// Index of the rule in its router's list. Its frontends follow the rules; VIP objects have -1.
     package var rule: Int32
@@ -239,7 +239,7 @@ extension [FloatingRecord] {
 extension TargetRecord {
     fileprivate init(_ target: TranslationTarget, _ kind: Kind, _ place: Int) {
         self.init(
-            kind: kind, hasPorts: true, rule: Int32(place), first: target.first, count: target.count,
+            kind: kind, hasPorts: target.ports != nil, rule: Int32(place), first: target.first, count: target.count,
             ports: target.ports ?? .translation, base: -1)
     }
 

@@ -45,6 +45,9 @@ package struct EntryRecord: Equatable, Sendable {
     package var charged: ConnectionOwner
     package var path: PackedPath
     package var traits: Traits = []
+    /// The entry's last packet when it was first recorded, in the milliseconds of ``RowStamp``. Restores, hand-overs and
+    /// takeovers keep it. `nil` in claims, and in records of version 0.6.0.
+    package var opened: UInt64?
 
     package init(
         translated: ConnectionTuple, label: TrackingLabel, phase: TrackingPhase, lifetimeSeconds: UInt32, server: Tag,

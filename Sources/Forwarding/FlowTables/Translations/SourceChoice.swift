@@ -2,6 +2,14 @@
 import Topology
 import Wire
 
+extension ConnectionTuple {
+    /// The ports that may replace the source port, if that is privileged. NFS servers refuse other clients.
+    package var privilegedSubstitutes: Range<Int>? {
+        let hasPorts = ipProtocol == IPProtocol.tcp || ipProtocol == IPProtocol.udp || ipProtocol == IPProtocol.sctp
+        return hasPorts && (1..<1024).contains(sourcePort) ? 600..<1024 : nil
+    }
+}
+
 /// Request for an external address and port of a new connection.
 package struct SourceRequest: @unchecked Sendable {  // `reserved` is constant
     package var zone: Tag
@@ -14,6 +22,8 @@ package struct SourceRequest: @unchecked Sendable {  // `reserved` is constant
     package var ports: PortRange
     /// Sorted ports that are forwarded to workloads, and so only a last resort. Valid as long as the fabric that owns them.
     package var reserved = UnsafeBufferPointer<PortRange>(start: nil, count: 0)
+    /// Whether a privileged source port stays privileged, because the rule names no ports.
+    package var keepsPrivilege = false
 
     /// Ports to try before giving up.
     static let probes = 128
@@ -49,6 +59,7 @@ extension TranslationTable {
     /// Chooses an address and a port that no other connection has toward the same remote end. A source that is translated already
     /// keeps its port toward every destination. A new source keeps its own port if possible, and a machine keeps to one address.
     package mutating func choose(_ request: SourceRequest) -> SourceChoice {
+        if request.keepsPrivilege, let choice = choosePrivileged(request) { return choice }
         var isPending = false
         // The last connection with this tuple has expired: reuse its port, which is still reserved.
         if let slot = slot(hash(request.tuple, request.zone)), slot.pointee.isReserved,
@@ -82,6 +93,30 @@ extension TranslationTable {
         return isPending ? .pending : .exhausted
     }
 
+    /// There are too few privileged ports to lease them in blocks. Each host searches them in its own order instead, and the rows
+    /// tell which are taken. Returns `nil` if the source port isn't privileged, or none is free.
+    private mutating func choosePrivileged(_ request: SourceRequest) -> SourceChoice? {
+        guard let ports = request.tuple.privilegedSubstitutes else { return nil }
+        var reply = request.tuple.reversed
+        reply.destination = request.address(firstAddress(for: request) % request.count)
+        if let (address, port) = mapping(of: request.tuple, zone: request.zone), address == reply.destination,
+            port < 1024
+        {
+            reply.destinationPort = port
+            if isFree(reply, zone: request.zone) || record(reply, zone: request.zone)?.original == request.tuple {
+                return .found(address, port)
+            }
+        }
+        let start = Int(truncatingIfNeeded: request.tuple.hash(seed) >> 33)
+        for step in 0..<ports.count {
+            reply.destinationPort = UInt16(ports.lowerBound + (start + step) % ports.count)
+            if !request.isReserved(reply.destinationPort), isFree(reply, zone: request.zone) {
+                return .found(reply.destination, reply.destinationPort)
+            }
+        }
+        return nil
+    }
+
     func firstAddress(for request: SourceRequest) -> Int {
         Int(truncatingIfNeeded: mix(request.tuple.source.high ^ seed, request.tuple.source.low) >> 33)
     }
@@ -104,7 +139,7 @@ extension TranslationTable {
         let start = Int(truncatingIfNeeded: mix(tuple.hash(seed), 0x51ed_270b_35ad_55f1) >> 33)
         for step in 0..<256 {
             // Linux's ephemeral range first, then all unprivileged ports.
-            let range = step < 16 ? 32_768..<61_000 : 1024..<65_536
+            let range = tuple.privilegedSubstitutes ?? (step < 16 ? 32_768..<61_000 : 1024..<65_536)
             reply.destinationPort = UInt16(range.lowerBound + (start + step * 1_811) % range.count)
             if isFree(reply, zone: zone) { return reply.destinationPort }
         }

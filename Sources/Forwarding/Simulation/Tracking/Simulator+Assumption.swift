@@ -84,6 +84,7 @@ extension Simulator {
 
     /// A source port for a connection whose own is taken. It is below those that clients choose themselves.
     package static func substitutePort(for tuple: ConnectionTuple, attempt: UInt64) -> UInt16 {
-        1024 + UInt16(tuple.directedHash(attempt &+ 0x5ab5) % UInt64(firstFreePort - 1024))
+        let ports = tuple.privilegedSubstitutes ?? 1024..<Int(firstFreePort)
+        return UInt16(ports.lowerBound + Int(tuple.directedHash(attempt &+ 0x5ab5) % UInt64(ports.count)))
     }
 }

@@ -41,8 +41,10 @@ extension Simulator {
             return nil
         }
         depend(on: request.borrowerTag)
-        let loan = assumption.loan ?? state.loan(for: request)
-        if let loan { depend(on: loan.group.tag) } else if key.isSYN { wantedLoan = request }
+        // Lent ports aren't privileged.
+        let mayBorrow = PortLoan.window(of: key.sourcePort) > 0
+        let loan = mayBorrow ? assumption.loan ?? state.loan(for: request) : nil
+        if let loan { depend(on: loan.group.tag) } else if key.isSYN, mayBorrow { wantedLoan = request }
         // Without a loan, the client pays for a lookup only if a reservation may have to keep its connection's route.
         if loan != nil || assumption.isSpread { readAssumption() }
         guard let loan, assumption.target == nil else {

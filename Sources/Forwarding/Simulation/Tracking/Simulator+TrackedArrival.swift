@@ -155,7 +155,10 @@ extension Simulator {
         }
         if isOwn != true {
             if state.isRestoring(record.tunnelKey) { return awaitRestore(of: port) }
-            if label != nil, !isPlain {
+            if label != nil, key.isSYN, state.isReconnect(key.tuple, to: fabric.trackingID(of: port), claimant: sender)
+            {
+                (verdict.isCacheable, tracking.task) = (false, .removeServerEntry)
+            } else if label != nil, !isPlain {
                 let known = state.record(of: key.tuple.reversed, sentBy: fabric.trackingID(of: port))?.value
                 let claimant = known?.claimant
                 // The record of an unanswered connection may be that of the very datagram that collides.
@@ -221,6 +224,8 @@ extension Simulator {
         finish()
     }
 
+    private var readsNoState: Bool { mutating get { verdict.missed.isEmpty && verdict.translations.isEmpty } }
+
     /// Delivers a reply although its client has no entry. Either rows own the connection, or the rules allow the packet anyway,
     /// as when two UDP peers with fixed ports keep an entry alive whose partner is gone.
     private mutating func deliverWithoutEntry(_ packet: borrowing SimulatedPacket, to port: PortIndex) {
@@ -238,15 +243,21 @@ extension Simulator {
         } else if !isKnown, let peer = soleDelivery {
             // An unconfirmed reply doesn't tell its edge, so all must allow it.
             let isUnconfirmed = mayBeUnconfirmedReply(peer.key.reply, at: peer.port)
-            isAllowed = isUnconfirmed && verdict.translations.isEmpty || reply.ipProtocol == IPProtocol.udp
+            let mayLackState = isUnconfirmed && verdict.translations.isEmpty || reply.ipProtocol == IPProtocol.udp
+            let isStatelessRequest = scope.tracksEqualRoutes && readsNoState
+            isAllowed = mayLackState || isStatelessRequest
             for edge in [peer.port] + (isUnconfirmed ? fabric.failoverPeers(of: peer.port) : []) where isAllowed {
                 var sent = peer.key.reply
                 if isUnconfirmed { sent.etherDestination = portRecords[Int(edge.value)].mac }
                 walk(SimulatedPacket(sent), at: edge)
                 found.tags += verdict.tags
                 let back = soleDelivery
-                isAllowed =
-                    back?.port == port && back?.key.tuple == reply.tuple && back?.key.etherSource == reply.etherSource
+                let isSameWay = back?.port == port && back?.key.etherSource == reply.etherSource
+                // Entries only choose the route of a connection without other state, so their loss must not end it.
+                let needsNoEntry =
+                    isStatelessRequest && readsNoState
+                    && (isSameWay || fabric.failoverPeers(of: port).contains { $0 == back?.port })
+                isAllowed = back?.key.tuple == reply.tuple && (mayLackState && isSameWay || needsNoEntry)
             }
         }
 

@@ -187,6 +187,7 @@ extension Simulator {
             }
         }
         request.reserved = view.pointee.forwarded.reserved
+        request.keepsPrivilege = target?.hasPorts != true
         switch state.source(for: request) {
         case .found(let address, let port):
             return propose(original, tuple, source: address, port: port, "new connection", place)
