@@ -66,7 +66,7 @@ def test_known_defect(file):
 
 
 @mark.long
-@mark.xfail(strict=True, reason="when a silent gateway's connections move, the state of an earlier one with the same ports can win")
+@mark.xfail(strict=True, reason="while a gateway is silent, another can give its connection's server tuple to a second one")
 def test_stalls_beside_changing_edges():
     simulate("tracking", "--stalls", "--edges", "--from", SEED, "--seeds", 200)
 
