@@ -6,6 +6,8 @@ extension StoredRecord {
     /// See ``EntryRecord/opened``. An older record was opened no later than its stamp.
     package var opened: UInt64 { value.opened ?? stamp.milliseconds }
 
+    package var hasNAT: Bool { rows.contains { if case .translation = $0 { true } else { false } } }
+
     /// Whether this record proves that another one's connection is over: the later answered connection wins.
     ///
     /// A last use can't tell, because a server's retransmissions and a restore renew a dead connection.
@@ -21,9 +23,10 @@ extension StoredRecord {
         let hasSameServer =
             value.server.bits != 0 && (value.server, value.delivered) == (other.value.server, other.value.delivered)
         guard key.tuple == other.key.tuple else { return hasSameServer }
-        // A connection that has moved has a reservation at each edge. A UDP session without NAT has an entry at each.
+        // A connection that has moved has a reservation at each edge.
         if value.label.isReservation, other.value.label.isReservation { return false }
-        if key.tuple.ipProtocol == IPProtocol.udp, key.tuple == value.delivered { return false }
+        // Without NAT, a UDP session may have an entry at each edge, and any connection one for each leg of a loop through a VM.
+        guard hasNAT, other.hasNAT else { return hasSameServer && key.tuple.ipProtocol == IPProtocol.tcp }
         return hasSameServer || value.mayMove && other.value.mayMove && rows.first?.zone == other.rows.first?.zone
     }
 }

@@ -60,6 +60,21 @@ def test_privileged_source_ports_stay_privileged(site, family):
             Connection(client, server, seen).reply()
 
 
+def test_a_reply_to_a_privileged_port_passes_a_forward_of_all_ports(site):
+    router = site.shop["routers"]["gw"]
+    router["floating"] = {}
+    router["nat"].insert(0, {"destination": SNAT[4], "action": f"dnat {site.servers[1].addresses[4]}"})
+    site.shop["securityGroups"]["web"]["in"].append({"protocol": "udp"})
+    site.apply()
+    with socket_at(site.servers[0].place, FAMILIES[4], UDP) as client:
+        client.settimeout(10 * SLOWNESS)
+        client.bind(("", 123))
+        client.connect((CLIENT[4], PORT))
+        client.send(b"?")
+        server = site.outside[4, UDP]
+        Connection(client, server, server.recvfrom(9)[1]).reply()
+
+
 def test_connections_keep_their_address_when_another_rule_takes_over(site):
     connections = open_with_loans(site, 4)
     site.await_replication(connections)

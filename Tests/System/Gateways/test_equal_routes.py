@@ -1,5 +1,7 @@
 """Static ECMP over two uplinks, with no rule or NAT on the path."""
 
+from itertools import count
+
 import hosts
 from cluster import SLOWNESS
 from harness.lan import answers, sh, socket_at
@@ -36,7 +38,7 @@ class PlainSite(UplinkSite):
         lan.apply({"tenants": {"shop": shop}})
         self.listeners = [self.listen(self.servers[0].place, family, protocol) for family in FAMILIES for protocol in (TCP, UDP)]
         self.outside = {family: self.listen(self.client, family, TCP, CLIENT[family]) for family in FAMILIES}
-        self.source_ports = iter(range(33_000, 60_000))
+        self.source_ports = count(10_000)
         for n in UPLINKS:
             self.enter_by(n)
             for family in FAMILIES:

@@ -105,6 +105,12 @@ import Wire
         #expect(!other.supersedes(try #require(table.record(key))))
     }
 
+    @Test func `an untranslated connection that crosses a device twice doesn't supersede itself`() throws {
+        let path = PackedPath([.connection(key.tuple, zone: rows[0].zone)], after: key.tuple)
+        let first = try publishRival { ($0.opened, $0.server, $0.path) = (Self.opened - 1, Wire.Tag(bits: 20), path) }
+        #expect(table.successor(of: first) == nil)
+    }
+
     @Test func `a reader that doesn't know the opening time takes it for a damaged row`() throws {
         let path = try #require(table.record(key)).value.path
         #expect(PackedPath(bytes: path.bytes + [1, 2, 3, 4, 5, 6]).rows(after: key.tuple) == rows)

@@ -94,7 +94,7 @@ extension PacketThread {
         guard let label = key.trackingMatch?.label else { return evidence }
         evidence.record = state.liveRecord(of: key.tuple, sentBy: epoch.fabric.trackingID(of: port)).map { record in
             .init(
-                hasNAT: record.rows.contains { if case .translation = $0 { true } else { false } },
+                hasNAT: record.hasNAT,
                 isOwnedByRows: record.value.label.isReservation, isHalfOpen: record.value.phase.isHalfOpen)
         }
         evidence.namesOwner = epoch.tracking.hasRecords && label.peer != 0

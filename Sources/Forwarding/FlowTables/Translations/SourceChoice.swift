@@ -3,10 +3,12 @@ import Topology
 import Wire
 
 extension ConnectionTuple {
+    package static let privilegedSubstitutes = 600..<1024
+
     /// The ports that may replace the source port, if that is privileged. NFS servers refuse other clients.
     package var privilegedSubstitutes: Range<Int>? {
         let hasPorts = ipProtocol == IPProtocol.tcp || ipProtocol == IPProtocol.udp || ipProtocol == IPProtocol.sctp
-        return hasPorts && (1..<1024).contains(sourcePort) ? 600..<1024 : nil
+        return hasPorts && (1..<1024).contains(sourcePort) ? Self.privilegedSubstitutes : nil
     }
 }
 
@@ -22,8 +24,8 @@ package struct SourceRequest: @unchecked Sendable {  // `reserved` is constant
     package var ports: PortRange
     /// Sorted ports that are forwarded to workloads, and so only a last resort. Valid as long as the fabric that owns them.
     package var reserved = UnsafeBufferPointer<PortRange>(start: nil, count: 0)
-    /// Whether a privileged source port stays privileged, because the rule names no ports.
-    package var keepsPrivilege = false
+    /// The ports that a privileged source port may become: see ``keepPrivilege(asHost:of:)``.
+    private(set) var privileged = 0..<0
 
     /// Ports to try before giving up.
     static let probes = 128
@@ -36,6 +38,16 @@ package struct SourceRequest: @unchecked Sendable {  // `reserved` is constant
         self.first = first
         self.count = count
         self.ports = ports
+    }
+
+    /// Lets a privileged source port stay privileged. There are too few such ports to lease them in blocks, so each host has a
+    /// fixed share.
+    ///
+    /// - Parameter rank: this host's position among all, the same on each.
+    package mutating func keepPrivilege(asHost rank: Int, of hosts: Int) {
+        guard let ports = tuple.privilegedSubstitutes, rank < hosts else { return }
+        let share = ports.count / hosts
+        privileged = ports.lowerBound + rank * share..<ports.lowerBound + (rank + 1) * share
     }
 
     func address(_ index: Int) -> IPAddress { first.advanced(by: index) }
@@ -59,7 +71,7 @@ extension TranslationTable {
     /// Chooses an address and a port that no other connection has toward the same remote end. A source that is translated already
     /// keeps its port toward every destination. A new source keeps its own port if possible, and a machine keeps to one address.
     package mutating func choose(_ request: SourceRequest) -> SourceChoice {
-        if request.keepsPrivilege, let choice = choosePrivileged(request) { return choice }
+        if !request.privileged.isEmpty, let choice = choosePrivileged(request) { return choice }
         var isPending = false
         // The last connection with this tuple has expired: reuse its port, which is still reserved.
         if let slot = slot(hash(request.tuple, request.zone)), slot.pointee.isReserved,
@@ -93,10 +105,9 @@ extension TranslationTable {
         return isPending ? .pending : .exhausted
     }
 
-    /// There are too few privileged ports to lease them in blocks. Each host searches them in its own order instead, and the rows
-    /// tell which are taken. Returns `nil` if the source port isn't privileged, or none is free.
+    /// Returns `nil` if none of this host's privileged ports is free.
     private mutating func choosePrivileged(_ request: SourceRequest) -> SourceChoice? {
-        guard let ports = request.tuple.privilegedSubstitutes else { return nil }
+        let ports = request.privileged
         var reply = request.tuple.reversed
         reply.destination = request.address(firstAddress(for: request) % request.count)
         if let (address, port) = mapping(of: request.tuple, zone: request.zone), address == reply.destination,
@@ -138,8 +149,9 @@ extension TranslationTable {
         if tuple.sourcePort == 0 { return nil }
         let start = Int(truncatingIfNeeded: mix(tuple.hash(seed), 0x51ed_270b_35ad_55f1) >> 33)
         for step in 0..<256 {
-            // Linux's ephemeral range first, then all unprivileged ports.
-            let range = tuple.privilegedSubstitutes ?? (step < 16 ? 32_768..<61_000 : 1024..<65_536)
+            // Linux's ephemeral range first, then all unprivileged ports. Many clients behind one address may need them too.
+            var range = step < 16 ? 32_768..<61_000 : 1024..<65_536
+            if step < 128, let privileged = tuple.privilegedSubstitutes { range = privileged }
             reply.destinationPort = UInt16(range.lowerBound + (start + step * 1_811) % range.count)
             if isFree(reply, zone: zone) { return reply.destinationPort }
         }

@@ -187,7 +187,10 @@ extension Simulator {
             }
         }
         request.reserved = view.pointee.forwarded.reserved
-        request.keepsPrivilege = target?.hasPorts != true
+        if target?.hasPorts != true, tuple.privilegedSubstitutes != nil {
+            let hosts = fabric.topology.hosts.keys
+            request.keepPrivilege(asHost: hosts.count { [fabric] in $0 < fabric.localHost }, of: hosts.count)
+        }
         switch state.source(for: request) {
         case .found(let address, let port):
             return propose(original, tuple, source: address, port: port, "new connection", place)

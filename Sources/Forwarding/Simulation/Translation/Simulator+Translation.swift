@@ -120,7 +120,9 @@ extension Simulator {
             return true
         }
         if mayReturn, isUnknownDatagram, !Transit.isEntry(key.ipDestination),
-            readPort(key.destinationPort, isSource: false, in: .translation)
+            readPort(
+                key.destinationPort, isSource: false,
+                in: PortRange(UInt16(ConnectionTuple.privilegedSubstitutes.lowerBound), .max))
         {
             return obstruct(.mayBeReply)
         }
