@@ -10,7 +10,7 @@ extension Simulator {
         if assumed?.maskAtFirstRead == nil, assumed?.obstacle == nil { assumed?.maskAtFirstRead = verdict.mask }
     }
 
-    /// Gives up the assumption. Returns false, so that the packet ends here.
+    /// Records why the assumption fails. Always returns false, which callers pass on to stop simulating the packet.
     mutating func obstruct(_ obstacle: TrackingObstacle) -> Bool {
         if assumed?.obstacle == nil { assumed?.obstacle = obstacle }
         return false
@@ -33,7 +33,8 @@ extension Simulator {
         return role == .opening ? .new : role == .request ? .established : .establishedReturn
     }
 
-    /// A request finds no translation, so the router's rules apply as for a new connection. A reply finds one that changes nothing.
+    /// Replaces a router's translation lookup under an assumption. A request finds no translation, so the NAT rules apply as for
+    /// a new connection. A reply finds one that changes nothing, unless the assumption lists translations.
     @inline(never)
     mutating func assumeTranslation(_ place: FilterContext) {
         readAssumption()
@@ -51,10 +52,11 @@ extension Simulator {
         current.translating.match = original.map { TranslationMatch(original: $0, reply: tuple, side: .reply) }
     }
 
-    /// Call this for a packet whose sender may be the server of translated connections. Returns false if only rows can tell.
+    /// Whether the simulation can continue with a packet whose sender may be the server of a translated connection. Returns
+    /// false, and fails the assumption, for UDP without an entry, because only rows can tell whether it is a reply.
     ///
-    /// - Parameter atAnyPort: whether such connections may go to any port, as with a floating IP. A datagram from an ephemeral port
-    ///   to a lower one then counts as a request.
+    /// - Parameter atAnyPort: whether translated connections may go to any UDP port of the sender, as with a floating IP. A
+    ///   datagram from an ephemeral port to a lower one then counts as a request.
     mutating func rulesOutReply(atAnyPort: Bool = false) -> Bool {
         guard assumed != nil else { return true }
         readAssumption()
@@ -65,7 +67,8 @@ extension Simulator {
             || obstruct(.mayBeReply)
     }
 
-    /// The source port of a new connection that keeps its address. A datapath resolves collisions by itself.
+    /// Chooses the source port of a new connection that keeps its source address; `nil` if none is free. Under an assumption, no
+    /// port is searched for, because conntrack resolves collisions itself.
     mutating func freeSourcePort(for tuple: ConnectionTuple, of original: ConnectionTuple, _ place: FilterContext)
         -> UInt16?
     {
@@ -82,7 +85,8 @@ extension Simulator {
         return nil
     }
 
-    /// A source port for a connection whose own is taken. It is below those that clients choose themselves.
+    /// A replacement for a connection's source port that is already in use. It is below the ephemeral range, so that it doesn't
+    /// collide with the ports that clients choose.
     package static func substitutePort(for tuple: ConnectionTuple, attempt: UInt64) -> UInt16 {
         let ports = tuple.privilegedSubstitutes ?? 1024..<Int(firstFreePort)
         return UInt16(ports.lowerBound + Int(tuple.directedHash(attempt &+ 0x5ab5) % UInt64(ports.count)))

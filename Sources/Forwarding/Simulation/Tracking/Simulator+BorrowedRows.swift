@@ -4,8 +4,9 @@ import FlowTables
 import Topology
 import Wire
 
-/// Packets that concern an entry's connection but can't pass its zone: ICMP errors, replies of devices, and traces. They are
-/// simulated as if the rows of its record existed. They get no flow, and teach nothing about the connection.
+/// Packets that belong to a fast-path connection but can't pass its entry: ICMP errors, replies that devices generate, and
+/// traces. They borrow the rows that the connection's record lists. They get no flow, and create or update no rows of the
+/// connection.
 extension Simulator {
     @inline(__always)
     mutating func knownConnection(_ tuple: ConnectionTuple, zone: Tag, flags: UInt16) -> ConnectionMatch? {
@@ -16,7 +17,7 @@ extension Simulator {
     mutating func knownTranslation(_ tuple: ConnectionTuple, zone: Tag) -> TranslationMatch? {
         if let match = borrowed.isEmpty ? nil : borrowedTranslation(tuple, zone) { return match }
         let match = state.translation(tuple, zone: zone)
-        // A connection whose source port was refused begins again.
+        // Ignore a translation whose source port a zone has refused, so that the connection is translated anew with another port.
         return !takenPorts.isEmpty && takenPorts.contains(match?.reply.destinationPort ?? 0) ? nil : match
     }
 
@@ -40,7 +41,8 @@ extension Simulator {
         return nil
     }
 
-    /// Walks a packet with the rows of the connection in which a port sends packets with a tuple.
+    /// Simulates a packet with rows borrowed from a connection's record. `tuple` identifies the connection, in the direction in
+    /// which `port` sends.
     mutating func walk(_ packet: borrowing SimulatedPacket, at port: PortIndex, borrowingFor tuple: ConnectionTuple) {
         let device = fabric.device(of: port)
         let found =
@@ -63,7 +65,8 @@ extension Simulator {
         (verdict.connections, verdict.translations) = ([], [])
     }
 
-    /// For an ICMP error about TCP or UDP: the tuple of the packets that the error's sender has in that connection.
+    /// For an ICMP error about TCP or UDP: the quoted tuple reversed, which is how the error's sender would send in that
+    /// connection.
     package static func tupleOfErrorSender(_ packet: borrowing SimulatedPacket) -> ConnectionTuple? {
         let isV6 = packet.key.etherType == EtherType.ipv6
         guard packet.key.ipProtocol == (isV6 ? IPProtocol.icmpv6 : IPProtocol.icmp),

@@ -3,9 +3,9 @@ import Fabric
 import FlowTables
 import Wire
 
-/// Connections that come in by one of a router's own ports, such as an uplink. That edge's entry owns the connection, and the
-/// server's entry names the edge. Among routes of equal cost, replies take the one back there, so ECMP costs no upcalls.
-/// A reply that has to leave by another edge makes a detour through its own, whose entry must see it.
+/// Connections that come in by an edge that is a router's port, such as an uplink. That edge's entry owns the connection, and the
+/// server's entry names the edge. Among routes of equal cost, replies take the route to that edge, so ECMP costs no upcalls. A
+/// reply that has to leave by another edge first makes a detour through the owning edge, whose entry must see it.
 extension Simulator {
     /// Puts an ``EdgeHeader`` on the last simulated request. Returns false if a tunnel key doesn't fit.
     mutating func addEdgeHeader(_ edge: PortIndex, lastHop: Int32?, _ delivery: Delivery) -> Bool {
@@ -23,7 +23,8 @@ extension Simulator {
         return true
     }
 
-    /// Restores the source MAC. Returns false, and drops the request, if this host doesn't know its last hop yet.
+    /// Replaces a request's ``EdgeHeader`` with the MAC of the last router port on its path. Returns false, and drops the
+    /// request, if this host doesn't know that port yet.
     mutating func removeEdgeHeader() -> Bool {
         verdict.mask.include(.etherSource)
         guard let hop = fabric.port(ofKey: EdgeHeader(original.etherSource).lastHop) else {
@@ -46,20 +47,22 @@ extension Simulator {
         return isAlive(fabric.routing.routes[route]) ? route : nil
     }
 
-    /// Has entries remember the connection's edge, so that no row has to remember its next hop.
+    /// Counts the choice of a static route as connection state, so that the connection gets entries. They remember its edge, so
+    /// no row has to remember its next hop.
     mutating func trackRoute() {
         guard scope.tracksEqualRoutes else { return }
         readAssumption()
         assumed?.tracksRoute = true
     }
 
-    /// The only route by a port that costs as much as the first.
+    /// The route through `port` that has the same cost as the first of `routes`; `nil` unless there is exactly one.
     mutating func soleRoute(by port: Int32, among routes: Range<Int>) -> Int? {
         let found = routes.filter { isEqual($0, routes.lowerBound) && fabric.routing.routes[$0].port == port }
         return found.count == 1 ? found[0] : nil
     }
 
-    /// The learned route that leads a reply back to its edge. Bits of the client's port select among that uplink's peers.
+    /// The learned route that leads a reply back to its edge. If that uplink has several next hops, bits of the client's TCP or
+    /// UDP port select one.
     mutating func routeToEdge(
         among nextHops: ArraySlice<LearnedNextHop>, _ router: InPlace<RouterRecord>, mustBeLocal: Bool
     ) -> RouteRecord? {
@@ -68,14 +71,15 @@ extension Simulator {
         else { return nil }
         let own = nextHops.filter { port(of: $0, router) == edge }
         if own.isEmpty { return nil }
-        // Linux connects from even ports.
+        // Skip the port number's lowest bit, because Linux prefers even source ports.
         let bits: UInt16 = own.count > 1 ? 0x1e : 0
         verdict.mask.bits.destinationPort |= bits
         return RouteRecord(own[Int(key.destinationPort & bits) / 2 % own.count], port: edge)
     }
 
-    /// A hash for ECMP that reads so few bits that one flow serves many connections; `nil` if the packet needs ``flowHash()``.
-    /// Connections that rows have owned from the start keep that hash, and those that an entry has handed over keep this one.
+    /// An ECMP hash that reads so few bits that one flow serves many connections; `nil` if the packet needs ``flowHash()``. A
+    /// connection never changes its hash: it uses ``flowHash()`` if rows have owned it from the start, and this hash even after a
+    /// hand-over.
     mutating func spreadHash() -> UInt64? {
         let wasHandedOver =
             original.trackingMatch.map { $0.label.isClient && !$0.isReply } == true
@@ -84,12 +88,12 @@ extension Simulator {
             return nil
         }
         assumed?.isSpread = true
-        // Linux connects from even ports.
+        // Skip the port numbers' lowest bit, because Linux prefers even source ports.
         let bits: UInt16 = 0x1e
         verdict.mask.includeSource(prefix: 128)
         verdict.mask.include(.ipProtocol)
         verdict.mask.include(.ipFragment)
-        // To check a reply, any of the routes is as good as another.
+        // The check of an unconfirmed reply accepts any of the equal routes, so its flow needn't match these port bits.
         if assumed?.isUnconfirmed != true {
             verdict.mask.bits.sourcePort |= bits
             verdict.mask.bits.destinationPort |= bits
@@ -99,7 +103,8 @@ extension Simulator {
         return mix(source ^ ports, 0x8ebc_6af0_9c88_c6e3)
     }
 
-    /// The same for static routes, if each has an edge of its own. Rows have to remember the next hops of other routes.
+    /// Like ``spreadHash()``, for static routes of equal cost. Returns `nil` unless each route leaves by a different edge,
+    /// because rows must otherwise remember the next hop.
     mutating func spreadHash(among routes: Range<Int>) -> UInt64? {
         guard assumed != nil || original.trackingMatch != nil || tracesSpreadRoute else { return nil }
         for index in routes where index == routes.lowerBound || isEqual(index, routes.lowerBound) {
@@ -114,7 +119,8 @@ extension Simulator {
 
     // MARK: - Detours
 
-    /// Whether an edge can pass its replies on to another one. Their source MAC tells it which.
+    /// Whether replies can make a detour through `edge` and then leave by `exit`. The edge finds the exit by the reply's source
+    /// MAC, so that MAC must identify `exit`.
     mutating func mayDetour(by edge: PortIndex, to exit: PortIndex) -> Bool {
         portRecords[Int(edge.value)].isRouter
             && self.exit(from: edge, withMAC: portRecords[Int(exit.value)].mac) == exit
@@ -125,7 +131,8 @@ extension Simulator {
         return fabric.failoverPeers(of: edge).first { fabric.ports[Int($0.value)].mac == mac }
     }
 
-    /// Whether a server's host has to send replies by its own uplink rather than through a tunnel.
+    /// Whether the router's `prefersNear` makes a server's host send replies by its own uplink, rather than through a tunnel to
+    /// `edge`.
     mutating func prefersOwnUplink(_ server: PortIndex, to edge: PortIndex) -> Bool {
         let (own, port) = (portRecords[Int(server.value)].record, portRecords[Int(edge.value)].record)
         func isOnServersHost(_ other: PortRecord) -> Bool {
@@ -135,7 +142,8 @@ extension Simulator {
             && fabric.failoverPeers(of: edge).contains { isOnServersHost(fabric.ports[Int($0.value)]) }
     }
 
-    /// Sends the last simulated reply to its own edge first.
+    /// Redirects the last simulated reply to the edge where its connection came in. Returns an obstacle if that detour is
+    /// impossible.
     mutating func detour(_ delivery: inout Delivery, from server: PortIndex, by edge: PortIndex) -> TrackingObstacle? {
         let port = portRecords[Int(edge.value)]
         verdict.tags.append(port.tag)
@@ -154,7 +162,8 @@ extension Simulator {
         return nil
     }
 
-    /// Delivers a reply that a port's entry has accepted. Returns whether it leaves by that port.
+    /// Outputs a reply that the entry at `port` has accepted. Returns false if the reply is on a detour, and so leaves by another
+    /// edge.
     mutating func emitReply(at port: PortIndex) -> Bool {
         if portRecords[Int(port.value)].isRouter, !portRecords[Int(port.value)].isOutside {
             verdict.mask.include(.etherSource)

@@ -6,32 +6,36 @@ import Wire
 
 /// What the node needs to know about entries and reservations. All methods but ``reservation`` overwrite the verdict.
 extension Simulator {
-    /// The way of an entry's requests.
+    /// The path that an entry's requests take to their server.
     package struct EntryPath {
         package var server: PortIndex
-        /// The tuple of requests there.
+        /// The requests' tuple as the server receives them, after NAT.
         package var delivered: ConnectionTuple
         package var rows: [PathRow]
-        /// See `Simulator+UnconfirmedReplies.swift`.
+        /// Whether replies may come in by any edge, as unconfirmed replies. See `Simulator+UnconfirmedReplies.swift`.
         package var acceptsAnyEdge = false
     }
 
     /// Where the requests of an entry go now.
     package enum EntryRoute {
         case delivered(EntryPath)
-        /// The entry's server is no longer a target. It has the former path if that can still be told.
+        /// The entry's NAT target is no longer valid, as when its server has left the pool. Carries the path to that server, if
+        /// known.
         case retargeted(EntryPath?)
         /// Requests are dropped or wait. That may be temporary.
         case blocked
     }
 
-    /// - Parameter tuple: of requests before NAT.
+    /// Simulates a request of an entry or reservation, to find where its requests go now.
+    ///
+    /// - Parameter tuple: the requests' tuple before NAT.
     package mutating func path(
         of tuple: ConnectionTuple, translated: ConnectionTuple, _ label: TrackingLabel, from port: PortIndex
     ) -> EntryRoute {
         let route = walkEntry(tuple, translated: translated, label, from: port)
         guard case .retargeted(nil) = route else { return route }
-        // A lent port belongs to the SNAT address of one uplink, whose host may only be suspected.
+        // Try again, avoiding only hosts that are known to have failed. A lent port belongs to one uplink's SNAT address, so an
+        // entry would otherwise count as retargeted as soon as that uplink's host is unreachable.
         avoidedHosts = .failed
         defer { avoidedHosts = .unreachable }
         return walkEntry(tuple, translated: translated, label, from: port)
@@ -43,7 +47,8 @@ extension Simulator {
         let request = SimulatedPacket(FlowKey(tuple, from: label.clientMAC, to: label.nextHopMAC))
         if label.isReservation {
             walk(request, at: port)
-            // Fragments record no next hop, so a whole request of their session may still begin that row.
+            // Ignore connection rows that this request would begin. A session that began with fragments has no row for its next
+            // hop yet, and still counts as known.
             if !verdict.translations.isEmpty { verdict.connections.removeAll(where: \.isNew) }
             guard isKnownConnection, let delivery = soleDelivery else { return .blocked }
             return .delivered(
@@ -75,13 +80,14 @@ extension Simulator {
             var label = TrackingLabel(isClient: true, peer: TrackingLabel.reservationPeer)
             (label.clientMAC, label.nextHopMAC) = (original.etherSource, original.etherDestination)
             var translated = delivery.key.tuple
-            // A floating IP has replaced the source of all the client's connections alike.
+            // Reserve the tuple with the client's own source address. A floating IP replaces that address in all the client's
+            // connections alike, so it doesn't affect which tuples collide.
             translated.source = original.ipSource
             return (original.tuple, translated, label)
         }
     }
 
-    /// Whether rules drop the requests of an entry if only the devices with these rows know its connection.
+    /// Whether the rules would drop or reject an entry's requests, if its connection had only the given rows.
     package mutating func isFiltered(
         _ tuple: ConnectionTuple, _ label: TrackingLabel, from port: PortIndex, knowing rows: [PathRow]
     ) -> Bool {
@@ -94,14 +100,16 @@ extension Simulator {
     /// Whether the last simulated packet is forwarded by rows that all exist.
     package var isKnownConnection: Bool {
         mutating get {
-            // The row of a datagram that was dropped lets nothing in until its receiver has sent one.
+            // A row that a dropped datagram has left doesn't count as known: it admits nothing until that datagram's receiver has
+            // sent one.
             !verdict.outputs.isEmpty && !verdict.beginsConnection
                 && !verdict.connections.contains(where: \.opensBlocked)
                 && !(verdict.connections.isEmpty && verdict.translations.isEmpty)
         }
     }
 
-    /// The zones that may have the owner's entry of a connection in which a port sends such packets.
+    /// The hints for a query: the zones that may hold the owner's entry of the connection in which `port` sends the packet
+    /// `sent`.
     ///
     /// - Parameter edge: see ``TrackingLabel/edge``.
     package mutating func ownerHints(for sent: FlowKey, at port: PortIndex, edge: UInt32? = nil) -> [EntryQuery.Hint] {
@@ -111,7 +119,7 @@ extension Simulator {
         if let back = soleDelivery {
             hints.append(EntryQuery.Hint(port: portRecords[Int(back.port.value)].tunnelKey, back.key.tuple))
         } else if let wait = verdict.wait {
-            // The client is behind a router's port, and has never been sent a packet.
+            // The reply waits for the MAC of a client behind a router's port, so name that port's zone.
             hints.append(EntryQuery.Hint(port: portRecords[Int(wait.port.value)].tunnelKey, key.tuple))
         }
         if let edge, let last = hints.last, last.port != edge { hints.append(EntryQuery.Hint(port: edge, last.tuple)) }
@@ -122,12 +130,13 @@ extension Simulator {
         return Array(hints.prefix(EntryQuery.maxHints))
     }
 
-    /// The port and the header with which the request of a connection that rows own came in, judging by the route of its replies.
+    /// For a connection that rows own, finds the port where its request came in, and the request's header at that port, by
+    /// simulating a reply.
     ///
-    /// - Parameter request: as the server gets it.
+    /// - Parameter request: the request as the server receives it, after NAT.
     package mutating func sender(of request: FlowKey, to server: PortIndex) -> (port: PortIndex, request: FlowKey)? {
         walk(SimulatedPacket(request.reply), at: server)
-        // The client is behind a router's port, and has been sent no packet lately. Its MAC stays unknown.
+        // The reply waits for the MAC of a client behind a router's port. Return that port, with a zero MAC for the client.
         if let wait = verdict.wait {
             let port = portRecords[Int(wait.port.value)]
             return (wait.port, FlowKey(key.tuple.reversed, from: .zero, to: port.mac))
@@ -139,7 +148,8 @@ extension Simulator {
         return (back.port, sent)
     }
 
-    /// The same for a row, judging by the route of its replies. Rows then decide that request.
+    /// Finds the port where the request of a translation row came in, by simulating a reply. Then simulates the request from that
+    /// port, and returns `nil` unless existing rows forward it.
     ///
     /// - Parameter routerPort: any port of the translating router, or its port to this host for a published connection.
     package mutating func origin(of request: ConnectionTuple, routerPort: PortIndex) -> PortIndex? {

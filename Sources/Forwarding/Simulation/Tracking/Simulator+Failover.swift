@@ -3,8 +3,8 @@ import Fabric
 import FlowTables
 import Wire
 
-/// Clients that have moved to another port, as at the failover of an uplink or an L2 gateway. The new port's zone lacks their
-/// older connections, so it can neither translate these nor keep their servers and source ports apart from new ones.
+/// Clients that have moved to another edge, as at the failover of an uplink or an L2 gateway. The new edge's zone lacks their
+/// older connections, so it can't translate them, or keep new connections from taking their tuples.
 extension Simulator {
     /// Whether the last simulated opening is translated, and shares a tuple with a connection that another port owns.
     mutating func meetsMovedConnection(at port: PortIndex) -> Bool {
@@ -18,37 +18,39 @@ extension Simulator {
         return false
     }
 
-    /// The router that has to translate a reply for a client that has moved to a port. The last simulated packet is the request
-    /// as the server got it.
+    /// The router that has to translate a reply whose client has moved to `port`, while another port still owns the connection.
+    /// Call this after simulating the request as the server received it.
     mutating func routerOfMovedReply(_ reply: ConnectionTuple, to port: PortIndex) -> Tag? {
         var routers = verdict.translations.map(\.zone)
         for case .translation(_, let zone) in verdict.missed { routers.append(zone) }
         return routers.first { hasOtherOwner(reply, in: $0, than: port) }
     }
 
-    /// Whether rows know an earlier connection with the tuple of the last simulated opening. If they stayed beside an entry, another
-    /// edge would use them.
+    /// Whether rows hold an earlier connection with the tuple of the last simulated opening. Rows must then own the new
+    /// connection too: if an entry owned it, another edge would still use the old rows.
     mutating func followsRows(at port: PortIndex) -> Bool {
         guard portRecords[Int(port.value)].isRouter, let use = verdict.translations.first else { return false }
         return state.translation(use.original, zone: use.zone)?.side == .original
             && (use.isExternal || !fabric.failoverPeers(of: port).isEmpty)
     }
 
-    /// Only the records can tell whether such a packet begins a session, or has moved here from another host.
+    /// Whether the last simulated packet is UDP from outside to an announced VIP. Only the records can tell whether it begins a
+    /// session, or continues one that has moved here from another host.
     private var isExternalDatagram: Bool {
         mutating get { original.ipProtocol == IPProtocol.udp && verdict.translations.first?.isExternal == true }
     }
 
     private func hasOtherOwner(_ tuple: ConnectionTuple, in router: Tag, than port: PortIndex) -> Bool {
-        // Each host's published ports are a frontend of their own, which the server's zone arbitrates.
+        // A router's port to a host never reports another owner: each host's published ports are a separate frontend, and the
+        // server's zone finds collisions between them.
         guard !fabric.ports[Int(port.value)].isOutside, let owner = state.owner(of: tuple, in: router) else {
             return false
         }
         return owner != fabric.trackingID(of: port)
     }
 
-    /// Whether the node has to compare each opening like the last simulated one with such connections.
-    /// Otherwise narrows the verdict to a prefix of clients that have none.
+    /// Whether another port owns connections of clients near this opening's source address, so that the node must check each
+    /// opening for a moved connection. If not, narrows the verdict to a source prefix that has no such clients.
     mutating func hasClientMoved(to port: PortIndex) -> Bool {
         let client = original.ipSource
         guard let router = verdict.translations.first?.zone,

@@ -7,7 +7,7 @@ import Wire
 /// UDP sessions that begin with a fragmented datagram. Fragments bypass the zones, so the server's node does what a lookup and a
 /// commit do for other requests.
 extension Simulator {
-    /// Whether the last simulated packet is a datagram that leaves in fragments, or the first of these.
+    /// Whether the last simulated packet is a UDP datagram that must be fragmented on output, or is a datagram's first fragment.
     package var isFragmentedDatagram: Bool {
         mutating get {
             original.ipProtocol == IPProtocol.udp && original.ipFragment != FragmentKind.later
@@ -15,7 +15,8 @@ extension Simulator {
         }
     }
 
-    /// Whether it is such a request that only firewalls track. Its smaller datagrams and replies must not get entries beside the rows.
+    /// Whether the last simulated packet is a fragmented UDP request that firewalls track, without NAT. Its session needs
+    /// reservations, so that unfragmented datagrams and replies don't create entries in addition to the rows.
     package var isPlainFragmentedRequest: Bool {
         mutating get {
             verdict.translations.isEmpty && isFragmentedDatagram && !verdict.connections.isEmpty
@@ -25,7 +26,7 @@ extension Simulator {
 
     /// Asks a remote server's host to reserve the tuple of the last simulated request.
     ///
-    /// - Returns: the server and that tuple if the server is local.
+    /// - Returns: for a local server, its port and the tuple that the caller has to reserve; otherwise `nil`.
     package mutating func requestServerReservation() -> (server: PortIndex, tuple: ConnectionTuple)? {
         let isPlain = isPlainFragmentedRequest
         guard scope.hasRecords, let delivery = isPlain ? soleDelivery : deliveryReservedAtServer, !delivery.key.hasVLAN,
@@ -45,7 +46,8 @@ extension Simulator {
     ) {
         verdict.isCacheable = false
         guard verdict.outputs.first?.destination == .local(server) else {
-            // The port's new host couldn't return a relayed request to its sender.
+            // The server's port is no longer here. Drop a request that needs a collision check instead of relaying it, because
+            // the port's new host couldn't return it to its sender.
             if kind.isArbitrated { refuse(verdict.drop ?? .notHere) }
             return
         }

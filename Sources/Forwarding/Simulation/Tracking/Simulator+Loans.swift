@@ -6,10 +6,10 @@ import Wire
 
 /// Router SNAT for the TCP connections of busy workloads: see ``PortLoan``.
 ///
-/// Flows translate both directions by themselves, and the client's entry only filters replies. Its label names the loan's ports, so
-/// that the node can hand the connection to rows when the loan has ended.
+/// Flows translate both directions by themselves, and the client's entry only filters replies. The entry's label names the lent
+/// SNAT ports, so that the node can hand the connection over to rows when the loan has ended.
 extension Simulator {
-    /// Applies a SNAT rule under an assumption. Returns false if only rows can.
+    /// Applies a SNAT rule under an assumption, using a loan. Returns false if only rows can translate the packet.
     @inline(never)
     mutating func translateByLoan(_ request: SourceRequest?, _ place: FilterContext) -> Bool {
         guard scope.hasRecords, key.ipProtocol == IPProtocol.tcp, let request, let assumption = assumed,
@@ -41,11 +41,12 @@ extension Simulator {
             return nil
         }
         depend(on: request.borrowerTag)
-        // Lent ports aren't privileged.
+        // A client's privileged source port gets no loan, because lent SNAT ports are never privileged.
         let mayBorrow = PortLoan.window(of: key.sourcePort) > 0
         let loan = mayBorrow ? assumption.loan ?? state.loan(for: request) : nil
         if let loan { depend(on: loan.group.tag) } else if key.isSYN, mayBorrow { wantedLoan = request }
-        // Without a loan, the client pays for a lookup only if a reservation may have to keep its connection's route.
+        // Ask for a conntrack lookup only with a loan, or on an ECMP path, where a reservation may have to keep the connection's
+        // route.
         if loan != nil || assumption.isSpread { readAssumption() }
         guard let loan, assumption.target == nil else {
             _ = obstruct(.sourceNAT)
@@ -54,7 +55,8 @@ extension Simulator {
         return loan
     }
 
-    /// Translates a packet for a SNAT address under an assumption. Returns false if only rows can.
+    /// Translates a reply to a SNAT address back to its client under an assumption, using a loan. Returns false if only rows can
+    /// translate the packet.
     @inline(never)
     mutating func translateReplyByLoan(_ place: FilterContext) -> Bool {
         guard scope.hasRecords, key.ipProtocol == IPProtocol.tcp else { return obstruct(.sourceNAT) }
@@ -77,7 +79,8 @@ extension Simulator {
         return true
     }
 
-    /// Whether the packet is a TCP segment for a lent port. An entry may own its connection, so the router must not reset it.
+    /// Whether the packet is a TCP segment for a lent SNAT port. The router must not answer it with a reset, because an entry may
+    /// own its connection.
     mutating func isForLentPort(_ place: FilterContext) -> Bool {
         key.ipProtocol == IPProtocol.tcp && !isOpening && key.ipFragment != FragmentKind.later
             && state.loan(of: .init(router: place.device, address: key.ipDestination, port: key.destinationPort)) != nil

@@ -4,21 +4,21 @@ import FlowTables
 import Topology
 import Wire
 
-/// Mirrors and captures on the client's side of NAT. A reply passes them before the owner's entry has translated it, so the owner's
-/// host makes their copies, after the lookup.
+/// Mirrors and captures on the client's side of NAT. On the fast path, a reply is still untranslated when its simulation passes
+/// them. So the owner's host makes their copies, after the lookup in the client's zone has translated the reply.
 extension Simulator {
     struct CopiesAfterNAT {
-        /// Each with the header that it would have if routers did the NAT.
+        /// The mirror copies, each with the header that it would have if routers did the NAT.
         var copies: [(copy: MirrorCopy, header: FlowKey)] = []
-        /// The header with which such a reply would arrive.
+        /// The header with which the reply would reach the client if routers did the NAT.
         var delivered = FlowKey()
         var mask = FlowMask()
         var tags: [Tag] = []
     }
 
-    /// Overwrites the verdict.
+    /// Finds the mirror copies to make of a reply, by simulating its connection's request and reply. Overwrites the verdict.
     ///
-    /// - Parameter reply: after NAT.
+    /// - Parameter reply: the reply after the client's entry has translated it.
     mutating func copiesAfterNAT(of reply: FlowKey, to client: PortIndex, _ label: TrackingLabel) -> CopiesAfterNAT {
         let request = FlowKey(reply.tuple.reversed, from: reply.etherDestination, to: label.nextHopMAC)
         var trip = RoundTrip(client: client, request: request)
@@ -44,7 +44,7 @@ extension Simulator {
         return result
     }
 
-    /// Call this after the reply itself was emitted.
+    /// Adds a reply's mirror copies to the verdict. Call this after emitting the reply, because it overwrites the current header.
     mutating func add(_ found: CopiesAfterNAT) {
         verdict.mask.formUnion(found.mask)
         for field in [FlowField.trackedPeer, .trackedTarget, .trackedNextHop] { verdict.mask.include(field) }

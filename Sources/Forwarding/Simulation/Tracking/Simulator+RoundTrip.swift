@@ -6,8 +6,9 @@ import Wire
 
 /// The conditions under which a connection gets an entry.
 extension Simulator {
-    /// Later requests must reach the same port, and replies must return, both with and without NAT on their way. Checks
-    /// the request that was simulated last, whose verdict then depends on all that the check has read.
+    /// Checks whether the last simulated opening can get an entry: later requests must reach the same server port, and replies
+    /// must reach the client, both with and without NAT on their way. Adds all that the check reads to the verdict's mask and
+    /// tags.
     mutating func roundTripObstacle(
         from client: PortIndex, _ delivery: Delivery, _ commit: TrackingCommit, _ loan: PortLoan?,
         acceptsAnyEdge: Bool
@@ -27,10 +28,12 @@ extension Simulator {
         return obstacle
     }
 
-    /// Whether a host has routed a request to another host's workload. Nothing then leads the replies back to the first.
+    /// Whether a request that one host has routed into the router would have its replies leave by the server's host instead. The
+    /// client's entry would then never see them.
     private mutating func leavesByServersHost(from client: PortIndex, to server: PortIndex) -> Bool {
         guard portRecords[Int(client.value)].isOutside, !isPublished(from: client) else { return false }
-        // A provider's address leads replies back, but an entry's replies lack it until they reach that entry's NAT.
+        // Replies are routed back to this host by their source, the provider address. With NAT that fails, because they only get
+        // that source from the client's entry.
         if isProviderDestination(original.ipDestination, at: client.value) { return !verdict.translations.isEmpty }
         guard portRecords[Int(server.value)].attachment == .remote else { return false }
         let transit = Transit.network(original.ipSource.family)
@@ -44,12 +47,14 @@ extension Simulator {
         var entryHost: UInt16 = 0
         var acceptsAnyEdge = false
         var loan: PortLoan?
-        /// What the simulations have read, in terms of the request.
+        /// The header bits that the round trip's simulations have read, with a reply's source and destination swapped to fit the
+        /// request.
         var mask = FlowMask()
         var tags: [Tag] = []
         var steps = 0
 
-        /// A server replies to a neighbor directly, even if the request came through a router.
+        /// The reply that the server would send. After DNAT, a server on the client's own network addresses it to the client's
+        /// MAC, even though the request came through a router.
         func reply(to sent: Delivery, _ translations: [TranslationUse]) -> FlowKey {
             var reply = sent.key.reply
             if translations.contains(where: \.isRedirected), reply.etherDestination == request.etherDestination {
@@ -59,7 +64,9 @@ extension Simulator {
         }
     }
 
-    /// - Parameter knownZones: a device knows a connection only if its first packet has read the state there.
+    /// Simulates a later request and its reply, and returns the obstacle that either meets.
+    ///
+    /// - Parameter knownZones: the devices whose state the opening has read. Only these would know the connection.
     private mutating func check(
         _ trip: inout RoundTrip, to server: PortIndex, _ label: TrackingLabel, knownZones: [Tag]
     )
@@ -102,14 +109,15 @@ extension Simulator {
     {
         let found = walk(SimulatedPacket(key), at: port, assuming: assumption)
         let read = assumption.role == .reply ? verdict.mask.bits.reversed : verdict.mask.bits
-        // Addresses and ports.
+        // Collect only words 11 to 15 of the mask, which hold the IP addresses and the TCP or UDP ports.
         for word in 11...15 { trip.mask.bits.words[word] |= read.words[word] }
         trip.tags += verdict.tags
         trip.steps += current.ruleSteps
         return found
     }
 
-    /// Whether routers of several tenants are next to a port. Their servers may have equal addresses.
+    /// Whether a port is on a bridge that connects routers of several tenants. Their servers may have equal addresses, so a tuple
+    /// alone doesn't tell which tenant a reply comes from.
     mutating func isOnSharedBridge(_ index: PortIndex) -> Bool {
         let port = portRecords[Int(index.value)]
         guard !port.isRouter else { return false }

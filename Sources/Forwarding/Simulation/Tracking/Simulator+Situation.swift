@@ -4,7 +4,7 @@ import Ownership
 import Wire
 
 extension Simulator {
-    /// The facts that the key of the last simulated packet and its verdict tell.
+    /// Builds the ``Situation`` of the last simulated packet, from its flow key and its verdict.
     package mutating func situation(of key: FlowKey) -> Situation {
         var situation = Situation(Situation.Packet(key))
         situation.isFirstFragment = key.ipFragment == FragmentKind.first

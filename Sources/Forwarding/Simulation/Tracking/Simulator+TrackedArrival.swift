@@ -6,7 +6,9 @@ import Wire
 
 /// Packets of tracked connections on their receiver's host.
 extension Simulator {
-    /// - Parameter host: the entry number of the sender's host.
+    /// The conntrack step, a lookup or a commit, that a packet takes in its receiver's zone.
+    ///
+    /// - Parameter host: the ``TrackingScope/EntryHost/number`` of the sender's host.
     mutating func arrivalStep(
         _ kind: TunnelKeys.Tracked, _ key: FlowKey, at port: PortIndex, _ zone: UInt16, from host: UInt16
     ) -> TrackingStep {
@@ -45,7 +47,7 @@ extension Simulator {
         return port
     }
 
-    /// Simulates a packet that arrived under a port's key with ``TunnelKeys/Tracked``.
+    /// Simulates a packet from a tunnel whose key is a port's tunnel key plus a ``TunnelKeys/Tracked`` mark.
     mutating func arriveTracked(_ packet: borrowing SimulatedPacket, at index: PortIndex, key tunnelKey: UInt32) {
         let port = portRecords[Int(index.value)]
         let kind = TunnelKeys.Tracked(rawValue: (tunnelKey ^ port.tunnelKey) & TunnelKeys.Tracked.mask) ?? .request
@@ -55,7 +57,8 @@ extension Simulator {
         if kind == .edge, host == nil || scope.zones[port.tag] == nil || !key.isTrackable, !removeEdgeHeader() {
             return
         }
-        // A host that relays a request would be taken for its sender. So the new host delivers it only to an existing entry.
+        // If the port has moved, relay a request that needs a collision check marked as a reply, so that the new host delivers it
+        // only to an existing entry. That host would otherwise mistake this host for the request's sender.
         let relayed = scope.hasRecords ? TunnelKeys.Tracked.reply.rawValue : 0
         arrive(
             packet, at: index.value, key: kind.isArbitrated ? tunnelKey ^ kind.rawValue | relayed : tunnelKey)
@@ -115,10 +118,12 @@ extension Simulator {
             verdict.mask.include(.trackedNextHop)
             guard key.etherSource == match.label.nextHopMAC else { return drop(.foreignSource, at: port.value) }
         }
-        // A server's entry is as good: both ends have one if each of them once took the other for the client.
+        // Accept a reply for a client's entry, and also a packet in the request direction of a server's entry. Both ends have a
+        // server's entry if each of them once took the other for the client.
         guard match.label.isClient == match.isReply else { return drop(.filtered, at: port.value) }
         if !match.label.isClient {
-            // The port's last host may have relayed a request, which doesn't tell whose connection it is.
+            // This may be a request that the port's previous host has relayed, which doesn't name its claimant. So match this one
+            // connection, and refuse the packet while rival records have its tuple.
             for field in [FlowField.sourcePort, .destinationPort] { verdict.mask.include(field) }
             verdict.mask.includeSource(prefix: 128)
             verdict.mask.includeDestination(prefix: 128)
@@ -134,13 +139,14 @@ extension Simulator {
             isPermanent: isOwn && !isShared && !isExternal && copies == nil && match.label.isClient)
     }
 
-    /// A client may use one source port toward two owners, such as two hosts' published ports. Only the server's zone can notice
-    /// that both connections reach one server.
+    /// Delivers a request after the lookup in its server's zone, or returns it to its sender's host after a collision. Only this
+    /// zone can notice that a client uses one source port toward two owners, such as two hosts' published ports, that lead to one
+    /// server.
     private mutating func deliverRequest(to port: PortIndex, _ pass: TrackingPass) {
         verdict.mask.include(.trackedPeer)
         let (record, label) = (portRecords[Int(port.value)], key.trackingMatch?.label)
         let sender = pass.claimant(of: key)
-        // Without NAT, an equal tuple is the same connection, which has changed its edge.
+        // A request from an edge without NAT never collides: an equal tuple is the same connection, which has changed its edge.
         let isPlain = pass.kind == .edge && !EdgeHeader(key.etherSource).hasNAT
         if pass.kind == .edge { verdict.mask.include(.trackedTarget) }
         var tracking = Tracking(isPermanent: pass.kind != .edge)
@@ -149,7 +155,7 @@ extension Simulator {
             readFlags()
             continuesRows = !key.isSYN
         }
-        // Both ends have a client's entry if they open a connection at once.
+        // A client's entry can also accept a request, because both ends have one after a simultaneous open.
         let isOwn = label.map {
             $0.isClient ? pass.kind == .request || pass.kind == .edge : $0.claimant == sender || continuesRows
         }
@@ -161,7 +167,8 @@ extension Simulator {
             } else if label != nil, !isPlain {
                 let known = state.record(of: key.tuple.reversed, sentBy: fabric.trackingID(of: port))?.value
                 let claimant = known?.claimant
-                // The record of an unanswered connection may be that of the very datagram that collides.
+                // Only an answered connection's record proves that the sender owns the tuple. An unanswered one may be the record
+                // of the colliding datagram itself.
                 let isOwner = claimant == sender && known?.phase.isAnswered == true
                 if key.isSYN || key.ipProtocol == IPProtocol.udp && !isOwner
                     || pass.kind == .reserved && claimant ?? sender != sender
@@ -203,7 +210,7 @@ extension Simulator {
         (verdict.isCacheable, verdict.tracking) = (false, Tracking(task: .changeSourcePort(server: server, kind)))
     }
 
-    /// Simulates a request that came back from its server, on its second way there.
+    /// Simulates sending a request to its server again, after the server's zone has returned it because of a collision.
     package mutating func simulateResent(
         _ packet: borrowing SimulatedPacket, as kind: TunnelKeys.Tracked, from sourcePort: UInt16, to server: PortIndex
     ) {
@@ -226,12 +233,12 @@ extension Simulator {
 
     private var readsNoState: Bool { mutating get { verdict.missed.isEmpty && verdict.translations.isEmpty } }
 
-    /// Delivers a reply although its client has no entry. Either rows own the connection, or the rules allow the packet anyway,
-    /// as when two UDP peers with fixed ports keep an entry alive whose partner is gone.
+    /// Decides on a reply whose client has no entry. It is delivered if rows own the connection, or if the rules allow the packet
+    /// anyway, as when two UDP peers with fixed ports keep one end's entry alive after the other end's is gone.
     private mutating func deliverWithoutEntry(_ packet: borrowing SimulatedPacket, to port: PortIndex) {
         let reply = packet.key
         var request = reply.reply
-        // A reply on a detour has the MAC of another edge.
+        // Address the simulated request to this edge's own MAC, because a reply on a detour carries the MAC of another edge.
         if fabric.isNamedEdge(port, hasNAT: false) { request.etherDestination = portRecords[Int(port.value)].mac }
         walk(SimulatedPacket(request), at: port)
         var found = verdict
@@ -241,7 +248,8 @@ extension Simulator {
         if !isKnown, let router = routerOfMovedReply(reply.tuple, to: port) {
             found.missed = [.translation(reply.tuple, zone: router)]
         } else if !isKnown, let peer = soleDelivery {
-            // An unconfirmed reply doesn't tell its edge, so all must allow it.
+            // An unconfirmed reply doesn't say by which edge it came in, so simulate it from each possible edge. All must allow
+            // it.
             let isUnconfirmed = mayBeUnconfirmedReply(peer.key.reply, at: peer.port)
             let mayLackState = isUnconfirmed && verdict.translations.isEmpty || reply.ipProtocol == IPProtocol.udp
             let isStatelessRequest = scope.tracksEqualRoutes && readsNoState
@@ -253,7 +261,8 @@ extension Simulator {
                 found.tags += verdict.tags
                 let back = soleDelivery
                 let isSameWay = back?.port == port && back?.key.etherSource == reply.etherSource
-                // Entries only choose the route of a connection without other state, so their loss must not end it.
+                // A connection without firewall or NAT state has entries only to choose its route, so allow its replies without
+                // one.
                 let needsNoEntry =
                     isStatelessRequest && readsNoState
                     && (isSameWay || fabric.failoverPeers(of: port).contains { $0 == back?.port })
@@ -278,7 +287,7 @@ extension Simulator {
         verdict.connections = (isKnown ? found.connections : []).map {
             ConnectionUse(zone: $0.zone, tuple: $0.tuple.reversed, isNew: false, isReturn: !$0.isReturn)
         }
-        // A loan has translated the reply, so no row has seen it.
+        // A loan's flow has translated the reply without using rows, so report the reply as a use of the translation row here.
         for var use in isKnown ? found.translations.filter(\.isLent) : [] {
             use.isReturn = true
             verdict.translations.append(use)

@@ -12,16 +12,16 @@ import Wire
 /// | result | simulated as | its flow | at the receiver |
 /// |---|---|---|---|
 /// | no entry; SYN or UDP | opening | commits the client's entry | commits the server's entry |
-/// | a client's entry | request | the same, if the entry names the same server | the same |
+/// | a client's entry | request | commits the client's entry, if it names the same server | commits the server's entry |
 /// | a server's entry | reply | forwards without NAT | delivered if the client's entry is found |
-/// | a reservation | rows say | matches one connection, and does all NAT | a request commits a reservation |
+/// | a reservation | rows decide | matches one connection, and does all NAT | a request commits a reservation |
 /// | no entry; an unconfirmed reply | reply | forwards | delivered if the client's entry is found |
-/// | no entry otherwise | as for a reservation, unless the node can restore one | the same | the same |
+/// | no entry otherwise | rows decide, unless the node can restore an entry | as for a reservation | as for a reservation |
 ///
 /// An opening that meets a ``TrackingObstacle`` begins a connection that rows own. A later packet that meets one makes the node
 /// hand its connection to rows for good. Rows never translate for an entry.
 extension Simulator {
-    /// The single port that a verdict delivers to, with the header there.
+    /// The single port that a verdict delivers to, and the packet's header as that port receives it.
     struct Delivery {
         var port: PortIndex
         var key: FlowKey
@@ -35,7 +35,7 @@ extension Simulator {
             if let tuple = Self.tupleOfErrorSender(packet) {
                 walk(packet, at: port, borrowingFor: tuple)
             } else if packet.key.ipFragment == FragmentKind.first, isLingering(port) {
-                // Later fragments couldn't follow borrowed rows.
+                // A first fragment borrows no rows, because the later fragments couldn't use them.
                 walk(packet, at: port)
                 refuseLingeringOpening(at: port)
             } else {
@@ -58,11 +58,12 @@ extension Simulator {
             simulateFirstPass(packet, at: port, zone)
         } else if state.isRestoring(portRecords[Int(port.value)].tunnelKey), mayLackEntry(packet.key, at: port) {
             walk(packet, at: port)
-            // Known connections with SNAT have nothing to wait for.
+            // The packet waits for the zone's restore, unless existing rows apply SNAT to it: such a connection needs no entry.
             if verdict.translations.allSatisfy({ $0.keepsSource || $0.isNew }) { awaitRestore(of: port) }
         } else if let assumption = assumption(for: packet.key) {
             guard let obstacle = attempt(packet, at: port, zone, assumption) else { return }
-            // A datagram can only be a reply if the rules deny it as an opening. Logs and rejections must see that packet.
+            // A datagram is retried as an unconfirmed reply only if the rules drop it as an opening. If a rule logs or rejects
+            // the datagram, there is no retry, so that the log or the rejection takes effect.
             if packet.key.trackingMatch == nil, verdict.drop == .filtered, verdict.logs.isEmpty,
                 mayBeUnconfirmedReply(packet.key, at: port), attemptUnconfirmedReply(packet, at: port, zone)
             {
@@ -70,7 +71,8 @@ extension Simulator {
             }
             fallBackToRows(packet, at: port)
             verdict.obstacle = obstacle
-            // The revalidation of a reply's flow would otherwise come before the rows that replace the edge's entry.
+            // The reply's edge has failed, and rows will replace that edge's entry. Until they arrive, cache no flow that would
+            // forward replies without NAT.
             if obstacle == .lostEdge { avoidFlowWithoutNAT(packet.key) }
         } else if packet.key.trackingMatch == nil, mayBeUnconfirmedReply(packet.key, at: port) || meetsLoan(packet.key)
         {
@@ -78,31 +80,33 @@ extension Simulator {
             if !attemptUnconfirmedReply(packet, at: port, zone) { fallBackToRows(packet, at: port) }
         } else {
             walk(packet, at: port)
-            // The tuple's next connection may have NAT.
+            // A later connection with this tuple may need NAT, so cache no flow that would forward its replies untranslated.
             avoidFlowWithoutNAT(packet.key)
         }
     }
 
-    /// Keeps a flow from sending replies on without NAT, until their rows arrive.
+    /// Makes the verdict uncacheable if it forwards a reply without NAT after missing a translation row, which may still arrive.
     private mutating func avoidFlowWithoutNAT(_ key: FlowKey) {
         guard key.trackingMatch?.isReply == true, verdict.translations.isEmpty, !verdict.outputs.isEmpty else { return }
         for case .translation in verdict.missed { verdict.isCacheable = false }
     }
 
-    /// Whether a zone that is being restored may yet get another entry for a packet.
+    /// Whether a packet in a zone that is being restored may still lack its proper entry, even if the lookup has found one.
     private func mayLackEntry(_ key: FlowKey, at port: PortIndex) -> Bool {
         guard let match = key.trackingMatch, !key.isSYN else { return true }
         guard match.isReply, match.label.isReservation, !match.label.isClient else { return false }
-        // A reservation without a record stems from rows, which may have missed their connection's end.
+        // A server's reservation may have been made from the rows of a connection that has ended. Trust it only if a
+        // reservation's record confirms it.
         return state.record(of: key.tuple, sentBy: fabric.trackingID(of: port))?.value.label.isReservation != true
     }
 
-    /// Whether a port that still sends here has moved to another host.
+    /// Whether a port has moved to another host. Call this for a port whose packets still arrive on this host.
     private func isLingering(_ port: PortIndex) -> Bool {
         scope.hasRecords && fabric.ports[Int(port.value)].attachment == .remote
     }
 
-    /// Only the new host's zone may open such a port's translated connections.
+    /// Drops a packet that would begin a translated connection without SNAT from a port that has moved to another host. Only the
+    /// port's zone on the new host may allocate that tuple.
     private mutating func refuseLingeringOpening(at port: PortIndex) {
         if fabric.isTrackable(port), verdict.translations.contains(where: { $0.isNew && $0.keepsSource }) {
             refuse(.notHere)
@@ -114,7 +118,8 @@ extension Simulator {
         verdict.tracking = Tracking(task: .awaitRestore(port))
     }
 
-    /// Matches what tells the packet from those that take another pass or get another role.
+    /// Makes the flow match the recirculation ID and the lookup's result, so that it doesn't catch packets at another stage of
+    /// the lookup, or with another role in their connection.
     mutating func includePass(at port: PortIndex) {
         verdict.mask.include(.recirculationID)
         guard original.etherType == EtherType.ipv4 || original.etherType == EtherType.ipv6,
@@ -128,13 +133,14 @@ extension Simulator {
         readFlags()
     }
 
-    /// Security groups read the state of every packet. Other ports pay for a lookup only on paths that need it.
+    /// Decides whether a packet that hasn't been looked up yet needs a conntrack lookup. Ports in a security group always need
+    /// one. Other ports need one only if the packet's path reads connection state.
     private mutating func simulateFirstPass(_ packet: borrowing SimulatedPacket, at port: PortIndex, _ zone: UInt16) {
         let isInGroup = portRecords[Int(port.value)].sentChain >= 0
         var (mask, tags) = (FlowMask(), [fabric.tag(port)])
         if !isInGroup {
             let found = walk(packet, at: port, assuming: Assumption(role: .request, target: 0))
-            // A barrier holds only packets that were looked up.
+            // A barrier holds only packets that were looked up. So during a restore, a packet with an obstacle is looked up too.
             let mayWait = found.obstacle != nil && state.isRestoring(portRecords[Int(port.value)].tunnelKey)
             guard let read = found.maskAtFirstRead ?? (mayWait ? verdict.mask : nil) else {
                 if found.loan != nil, !packet.key.isSYN, attemptUnconfirmedReply(packet, at: port, zone) { return }
@@ -159,11 +165,12 @@ extension Simulator {
             return Assumption(
                 role: .reply, entryHost: UInt16(truncatingIfNeeded: match.label.peer), edge: match.label.edge)
         }
-        // The entry may be older than the rules, so a SYN has to pass them.
+        // A SYN counts as an opening even if it has an entry, so that it must pass the current rules. The entry may predate them.
         return Assumption(role: key.isSYN ? .opening : .request, target: match.label.target)
     }
 
-    /// Simulates by rows. The verdict also depends on whatever made the last simulation fail.
+    /// Simulates the packet again, with rows instead of an assumption. Keeps the failed simulation's mask and tags, because the
+    /// verdict also depends on the cause of that failure.
     private mutating func fallBackToRows(_ packet: borrowing SimulatedPacket, at port: PortIndex) {
         let (mask, tags, steps) = (verdict.mask, verdict.tags, current.ruleSteps)
         walk(packet, at: port)
@@ -180,7 +187,8 @@ extension Simulator {
         for tag in tags where !verdict.tags.contains(tag) { verdict.tags.append(tag) }
     }
 
-    /// Returns `nil` if the verdict stands: it is for the datapath to track, or needs no state at all.
+    /// Simulates a packet under an assumption, and turns the verdict into one for the fast path. Returns the obstacle that leaves
+    /// the packet to rows, or `nil` if the caller should use the verdict as it is.
     mutating func attempt(
         _ packet: borrowing SimulatedPacket, at port: PortIndex, _ zone: UInt16, _ assumption: Assumption
     ) -> TrackingObstacle? {
@@ -188,10 +196,11 @@ extension Simulator {
         if found.maskAtFirstRead == nil || found.obstacle != nil { return found.statelessObstacle }
         verdict.tags.append(TrackingScope.tag)
         guard var delivery else {
-            // Rows might choose another route, whose next hop is known.
+            // Keep waiting for this ECMP route's next hop. Falling back to rows might send the packet by another route.
             if found.isSpread, verdict.wait != nil { return nil }
             guard packet.key.trackingMatch != nil, verdict.outputs.isEmpty else { return undeliveredReason }
-            // The packet is dropped, answered or waits for a neighbor. Its connection keeps its owner.
+            // The packet has an entry, but is dropped, answered by a device, or waits for a neighbor. That is no reason for a
+            // hand-over, so keep the verdict, for this one connection only.
             for field in [FlowField.sourcePort, .destinationPort] { verdict.mask.include(field) }
             verdict.mask.includeSource(prefix: 128)
             verdict.mask.includeDestination(prefix: 128)
@@ -206,14 +215,14 @@ extension Simulator {
             return obstacle
         }
         if let obstacle = zoneObstacle(at: delivery.port) { return obstacle }
-        // Only busy ports have loans.
+        // A loan implies a wide flow, because only busy ports have loans.
         let isWide = isSenderBusy || found.loan != nil
         var tracking = Tracking(role: found.role, needsRecord: found.needsRecord, isWide: isWide)
         var kind: TunnelKeys.Tracked? = .reply
         var mayMeetMovedConnections = false
         if found.role == .reply {
             if found.isUnconfirmed, !answersOutboundRequest(found, from: port, to: delivery) { return .asymmetric }
-            // The owner's host makes the other copies: see `copyAfterNAT`.
+            // Keep only the mirror copies from before NAT. The owner's host makes the others: see `copiesAfterNAT`.
             verdict.copies.removeSubrange((found.copiesBeforeNAT ?? verdict.copies.count)...)
         } else {
             guard scope.hasRecords else { return .oldFormat }
@@ -229,19 +238,22 @@ extension Simulator {
                 if let obstacle = roundTripObstacle(from: port, delivery, commit, found.loan, acceptsAnyEdge: anyEdge) {
                     return obstacle
                 }
-                // A SYN continues no connection, and the server's zone keeps the edges' source ports apart.
+                // A SYN from an edge skips the check for connections that have moved from another edge: a SYN continues no
+                // connection, and the server's zone finds collisions between edges.
                 let isArbitrated = packet.key.isSYN && fabric.isNamedEdge(port, hasNAT: true)
                 if !isArbitrated && meetsMovedConnection(at: port) || followsRows(at: port) { return .otherOwner }
                 guard admitsEntry(of: fabric.owner(of: port, serving: delivery.port), &tracking) else { return nil }
                 mayMeetMovedConnections = !isArbitrated && hasClientMoved(to: port)
             }
             (tracking.atSender, kind) = (.commit(commit), requestKind(from: port, delivery))
-            // UDP still gets an entry at its exit, because rules may take its unconfirmed replies for openings.
+            // If replies may come in by any edge, TCP needs no entry at the edge where it leaves. UDP still gets one, because
+            // rules could mistake its unconfirmed replies for openings.
             if anyEdge, original.ipProtocol == IPProtocol.tcp { kind = nil }
             if kind == .edge, !addEdgeHeader(port, lastHop: found.lastHop, delivery) { return .port }
         }
         if let kind { addArrival(kind, delivery, &tracking) }
-        // Exact addresses keep `observe` precise. Only busy ports give them up, for addresses that no port has.
+        // Match exact addresses, so that `observe` can report them. A wide flow that logs nothing does so only for addresses that
+        // belong to the sending or the receiving port.
         let isLogged = !verdict.logs.isEmpty
         if !isWide || isLogged || has(original.ipSource, port) { verdict.mask.includeSource(prefix: 128) }
         if !isWide || isLogged || has(delivery.key.ipDestination, delivery.port) {
@@ -263,7 +275,7 @@ extension Simulator {
         var shortage = state.hasRoomForEntries(of: owner.tenant) ? nil : Shortage(.conntrack, of: owner.tenant)
         if shortage == nil, state.isCounted(owner.tenant) {
             tracking.needsRecord = true
-            // Entries take no room in the tables of rows.
+            // Only quotas can refuse an entry. Ignore a full row table, because entries take no room in it.
             shortage = verdict.learned.lazy.filter(\.isOfConnection)
                 .compactMap { [state] in state.shortage(for: $0, owner: owner) }.first { $0.resource.isQuota }
         }
@@ -272,7 +284,7 @@ extension Simulator {
         return false
     }
 
-    /// Why a port can't be the other end of an entry's connection.
+    /// Why a port can't be the receiving end of a fast-path connection; `nil` if it can.
     mutating func zoneObstacle(at index: PortIndex) -> TrackingObstacle? {
         guard fabric.isTrackable(index) else { return .port }
         let port = portRecords[Int(index.value)]
@@ -289,7 +301,8 @@ extension Simulator {
         return nil
     }
 
-    /// Only the server's zone can tell whether another owner has the tuple of the last simulated request.
+    /// How to mark the last simulated request in the tunnel key. The mark tells the server's zone whether to check for a
+    /// collision, because only that zone can tell whether another owner has the same tuple.
     mutating func requestKind(from port: PortIndex, _ delivery: Delivery) -> TunnelKeys.Tracked {
         if isPublished(from: port) { return .published }
         if fabric.isNamedEdge(port, hasNAT: !verdict.translations.isEmpty) { return .edge }
@@ -297,7 +310,8 @@ extension Simulator {
         return has(original.ipSource, port) && delivery.key.ipSource == original.ipSource ? .translated : .shared
     }
 
-    /// Has the last simulated request pass its server's zone, if rows own its connection and it competes for source ports.
+    /// If rows translate the last simulated request without SNAT, sends it through its server's zone, which reserves the tuple or
+    /// finds a collision.
     @inline(never)
     private mutating func reserveAtServer() {
         guard scope.hasRecords, original.isTrackable, verdict.packets.isEmpty, verdict.fragmentSize == 0,
@@ -318,7 +332,8 @@ extension Simulator {
         }
     }
 
-    /// The same, unless the server is at the client's port. There the client's reservation has the translated tuple already.
+    /// Like ``reservedDelivery``, but `nil` if the request leaves by the port where it came in. That port's zone already has the
+    /// translated tuple, in the client's reservation.
     var deliveryReservedAtServer: Delivery? {
         mutating get {
             guard let delivery = reservedDelivery, delivery.port.value != current.ingressPort else { return nil }
@@ -342,7 +357,8 @@ extension Simulator {
         verdict.mask.include(.etherDestination)
         label.isDNS = isDNS(original)
         var commit = TrackingCommit(zone: zone, label, for: original)
-        // Routers also note direct connections to their targets. Between two of them, no zone keeps the tuple unique.
+        // One entry can't replace several translations, even those that only note a direct connection to a router's NAT target:
+        // no zone would keep the tuple unique between the routers.
         if verdict.translations.count > 1 { return nil }
         if !verdict.translations.isEmpty, loan == nil { commit.nat = .uniquePort }
         for use in verdict.translations where use.isRedirected {
@@ -360,7 +376,8 @@ extension Simulator {
             && readPort(key.destinationPort, isSource: false, in: PortRange(DNSQuery.port, DNSQuery.port))
     }
 
-    /// Has the receiver's zone see the packet: by the tunnel key, or by a step of this flow.
+    /// Sends the packet through its receiver's zone. For a remote receiver this marks the tunnel key, and for a local one it adds
+    /// a conntrack step to this flow.
     mutating func addArrival(_ kind: TunnelKeys.Tracked, _ delivery: Delivery, _ tracking: inout Tracking) {
         if case .remote(let host, let key) = verdict.outputs[0].destination {
             verdict.outputs[0].destination = .remote(host, key: key | kind.rawValue)
@@ -369,7 +386,7 @@ extension Simulator {
         }
     }
 
-    /// `nil` unless one flow can carry out the verdict for many connections.
+    /// The verdict's only delivery; `nil` unless one flow can carry out the verdict for many connections.
     var delivery: Delivery? {
         mutating get {
             guard isGeneral, let found = soleDelivery, !found.key.hasVLAN else { return nil }
@@ -406,7 +423,8 @@ extension Simulator {
         }
     }
 
-    /// Simulates a SYN as if no connection had its ports. Returns whether the verdict drops it and others like it silently.
+    /// Simulates a SYN as a new connection, ignoring existing rows. Returns whether the rules drop it silently, with a verdict
+    /// that one flow can apply to many SYNs.
     package mutating func simulateRefused(_ packet: borrowing SimulatedPacket, at port: PortIndex) -> Bool {
         guard packet.key.isSYN, packet.key.ipFragment == FragmentKind.none, packet.key.trackingMatch == nil else {
             return false

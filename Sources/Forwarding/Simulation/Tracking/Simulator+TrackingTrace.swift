@@ -9,7 +9,8 @@ import Wire
 extension Simulator {
     /// Traces a packet by rows, and adds lines that say who would track its connection, and whether there is room for it.
     ///
-    /// - Parameter recent: the limits that have refused packets lately. A queue is usually empty again by the time of a trace.
+    /// - Parameter recent: the limits that have refused packets lately. The trace reports those on its path, because a full queue
+    ///   has usually drained by the time of the trace.
     package mutating func trace(_ packet: borrowing SimulatedPacket, at port: PortIndex, recent: Set<Shortage> = []) {
         let (explanation, refusal) = explainTracking(packet, at: port)
         tracesSpreadRoute = explanation?.hasPrefix("fast") ?? isSpreadWithoutState(packet, at: port)
@@ -45,7 +46,8 @@ extension Simulator {
         isTracing = false
     }
 
-    /// Who owns the connection of the last simulated packet, unless that packet begins one.
+    /// The trace's line about the owner of the last simulated packet's connection: an entry owns it, or the node has to query
+    /// other hosts. `nil` in all other cases.
     private mutating func explainOwner(of key: FlowKey) -> String? {
         if verdict.hasBorrowedRows, key.isTrackable {
             return "the datapath forwards the packet, because \(Ruling.Reason.entryOwns.rawValue)"
@@ -55,7 +57,7 @@ extension Simulator {
         return "the node first queries the other hosts, because \(ruling.reason.rawValue)"
     }
 
-    /// Whether a connection gets entries for its route alone. Overwrites the verdict.
+    /// Whether a connection without firewall or NAT state still gets entries, to remember its ECMP route. Overwrites the verdict.
     private mutating func tracksRoute(of packet: borrowing SimulatedPacket, at port: PortIndex) -> Bool {
         guard packet.key.isTrackable, let zone = scope.zones[fabric.tag(port)] else { return false }
         return attempt(packet, at: port, zone, Assumption(role: .opening)) == nil && verdict.tracking != nil
@@ -73,9 +75,9 @@ extension Simulator {
         drop(.noRoom, at: port.value)
     }
 
-    /// Whom the connection of the last simulated packet counts against.
+    /// The owner whose quotas the connection of the last simulated packet counts against.
     package mutating func chargedOwner(at port: PortIndex) -> ConnectionOwner {
-        // The packet may be on its way back from a service.
+        // Prefer the simulation's ingress to `port`, because the packet may be on its way back from a service chain.
         let sender = ingress ?? port
         return fabric.owner(
             of: sender, serving: portRecords[Int(sender.value)].side == .outside ? soleDelivery?.port : nil)

@@ -7,10 +7,11 @@ import Wire
 /// Outbound connections whose replies may come in by any edge. Only the client's zone has their state: an edge forwards whatever the
 /// rules allow as a reply, and that zone delivers it if it knows the connection.
 ///
-/// They are the connections with a ``PortLoan``, and those without stateful NAT that leave a router with several edges, from an
-/// ephemeral port to a lower one. That test keeps the requests of nearly all inbound connections out of these flows.
+/// These are the connections with a ``PortLoan``, and those without stateful NAT that leave a router with several edges and go
+/// from an ephemeral source port to a lower destination port. The test of port numbers keeps the requests of nearly all inbound
+/// connections from being taken for replies.
 extension Simulator {
-    /// Whether the last simulated request belongs to such a connection.
+    /// Whether the last simulated request belongs to an outbound connection whose replies may come in by any edge.
     mutating func acceptsAnyEdge(_ found: Assumption, from client: PortIndex, to delivery: Delivery) -> Bool {
         if found.loan != nil { return true }
         return scope.hasRecords && verdict.translations.isEmpty && !found.readsTranslations
@@ -18,27 +19,29 @@ extension Simulator {
             && hasClientPorts(original, asReply: false)
     }
 
-    /// Whether such a connection's first exit was a port of the same router, or has been removed.
+    /// Whether an outbound connection that now leaves by `exit` has only changed its edge: its original edge, with the tunnel key
+    /// `key`, is on the same router or has been removed.
     mutating func hasChangedOnlyEdge(from key: UInt32, to exit: PortIndex) -> Bool {
         portRecords[Int(exit.value)].isRouter
             && fabric.port(ofKey: key).map { fabric.device(of: $0) == fabric.device(of: exit) } != false
     }
 
-    /// Whether a packet has an ephemeral port on the client's side, and a lower one on the server's.
+    /// Whether a packet's TCP or UDP port is ephemeral on the client's side, and below the ephemeral range on the server's side.
     mutating func hasClientPorts(_ packet: FlowKey, asReply: Bool) -> Bool {
         let ephemeral = PortRange(Self.firstFreePort, .max)
         return readPort(packet.sourcePort, isSource: true, in: ephemeral) != asReply
             && readPort(packet.destinationPort, isSource: false, in: ephemeral) == asReply
     }
 
-    /// Whether a packet without an entry may be such a reply, if no loan has its port.
+    /// Whether a packet without an entry may be an unconfirmed reply, judging by its edge and port numbers. Doesn't consider
+    /// loans.
     mutating func mayBeUnconfirmedReply(_ packet: FlowKey, at port: PortIndex) -> Bool {
         scope.hasRecords && !packet.isSYN && packet.destinationPort >= Self.firstFreePort
             && packet.sourcePort < Self.firstFreePort && fabric.isNamedEdge(port, hasNAT: false)
     }
 
-    /// Simulates a packet without an entry as a reply. Returns whether the verdict stands. Either way, the verdict also depends on
-    /// all that the last one has read.
+    /// Simulates a packet without an entry as an unconfirmed reply. Returns whether the caller should use the verdict. Either
+    /// way, the verdict keeps the previous simulation's mask and tags.
     @inline(never)
     mutating func attemptUnconfirmedReply(_ packet: borrowing SimulatedPacket, at port: PortIndex, _ zone: UInt16)
         -> Bool
@@ -48,12 +51,13 @@ extension Simulator {
         verdict.mask.formUnion(mask)
         addTags(tags)
         readFlags()
-        // Only a loan is reason enough to ask for the client's MAC. Otherwise a scan could fill the queue behind a firewall.
+        // Accept a verdict that waits for the client's MAC only if the packet is for a lent port. Otherwise a port scan could
+        // fill the neighbor resolution queue behind a firewall.
         return obstacle == nil && verdict.tracking?.role == .reply || verdict.wait != nil && meetsLoan(packet.key)
     }
 
-    /// Whether the client's own packets with the tuple of the last simulated reply would go where it came from. Otherwise a forged
-    /// source could reach one of the client's other connections.
+    /// Checks the last simulated unconfirmed reply: a request of the client with the reverse tuple must leave where the reply
+    /// came in. Without this check, a packet with a forged source could reach one of the client's other connections.
     mutating func answersOutboundRequest(_ found: Assumption, from edge: PortIndex, to client: Delivery) -> Bool {
         guard found.loan != nil || !found.readsTranslations && hasClientPorts(original, asReply: true) else {
             return false
