@@ -11,10 +11,10 @@ import Synchronization
 import Topology
 import Wire
 
-/// The connections that a host's datapath tracks.
+/// The agent's state for connection tracking in the datapath.
 struct TrackingControl {
     var plan = TrackingPlan()
-    /// The host and ports that other hosts were told to have no zone, and when.
+    /// The ports that were last announced to other hosts as having no zone, and when. The host's tag stands for all its ports.
     var announced: (owners: Set<Tag>, at: UInt64) = ([], 0)
     var collecting: NamedThread?
 
@@ -42,7 +42,7 @@ extension Agent {
 
     package var isTrackingAllowed: Bool { format.load(ordering: .relaxed) >= TunnelKeys.trackingFormat }
 
-    /// Gives the open connections in the datapath their records.
+    /// Writes the records of the open connections in the datapath now, without waiting for a sweep.
     @available(*, noasync)
     package func collectConnections() { collector.collectAll(now: monotonicNanoseconds()) }
 
@@ -76,7 +76,7 @@ extension Agent {
         }
     }
 
-    /// Collects for the last time. Call this while records still reach the journal.
+    /// Stops the collector's thread, and writes all records a last time. Call this while records still reach the journal.
     package func stopCollecting() {
         guard let thread = control.withLock({ $0.tracking.collecting.take() }) else { return }
         collectorSignal.isStopping.store(true, ordering: .releasing)
@@ -128,7 +128,7 @@ extension Agent {
         let (owners, old) = (control.tracking.plan.portsWithoutZone, control.tracking.announced)
         guard owners != old.owners || now > old.at + StateLimits.healthLifetimeNanoseconds / 10 else { return }
         control.tracking.announced = (owners, now)
-        // Only traces on other hosts read the finding.
+        // The finding only lets traces on other hosts show why a port has no zone: `.unreachable` means missing kernel features.
         let finding: MemberHealth.Finding =
             control.tracking.scope.missingKernelFeatures.isEmpty ? .refused : .unreachable
         var entries = NewLogEntries()

@@ -15,36 +15,38 @@ package struct BarrierCounters: Sendable {
     /// Barriers that opened their zones without a host's answer. That host's youngest connections may be lost.
     package var timeouts: UInt64 = 0
     package var flushes: UInt64 = 0
-    /// The time for which any zone was closed. The collector's owner measures it.
+    /// Total time during which at least one zone was closed to new connections. The agent's collector thread measures it.
     package var closedNanoseconds: UInt64 = 0
 }
 
-/// The barrier: a zone opens no connection until it has all existing ones. It serves a migration, a restart that has lost the
-/// table, and a flush.
+/// The barrier: a zone accepts no new connection until the entries of all existing connections are restored. A barrier runs after
+/// a migration, a restart that has lost the conntrack table, and a flush.
 ///
 /// 1. Close the zone. Packets without an entry are held.
 /// 2. Ask the other hosts to publish their connections with its port. The port's last host first stops committing.
-/// 3. Insert claimed and answered connections before others, and later before earlier. Servers' entries follow from the same records.
+/// 3. Insert claimed and answered connections before others, and later before earlier. Servers' entries follow from the same
+///    records.
 /// 4. Add the sentinel, and open.
 extension ConnectionCollector {
     struct Barrier {
-        /// The tunnel keys of their ports.
+        /// The zones being restored, each with its port's tunnel key.
         var zones: [UInt16: UInt32]
         var began: UInt64
-        /// Whether this host has lost the zones' entries, so that nobody can bring their own records up to date.
+        /// Whether a flush or restart took the zones' entries. No host can then update the records of those entries, so they may
+        /// be outdated.
         var hasLostEntries: Bool
         var requests: [UInt64]?
         var hasAskedForCopies = false
-        /// After a timeout. Late answers still add what fits.
+        /// Whether the zones have been opened after a timeout. Late answers still restore the entries whose tuples are free.
         var isOpen = false
     }
 
     package static let barrierNanoseconds: UInt64 = 1_000_000_000
     private static let lateAnswerNanoseconds: UInt64 = 30_000_000_000
-    /// More ports share one request for all connections with this host.
+    /// A barrier for more ports than this sends one request for all of this host's ports, instead of one request per port.
     private static let maxRequests = 16
 
-    /// Returns the time of the next timeout.
+    /// Starts a barrier for newly closed zones, and advances all barriers. Returns the time of the next barrier timeout.
     func advanceBarriers(_ progress: inout Progress, now: UInt64) -> UInt64 {
         let (closed, trustsOwnRecords) = view.withLock { view in
             (view.keys.filter { view.closed.contains($0.key) }, view.trustsOwnRecords)
@@ -59,7 +61,8 @@ extension ConnectionCollector {
             }
             progress.barriers.append(Barrier(zones: closed, began: now, hasLostEntries: trustsOwnRecords))
             prepare(closed, now: now)
-            // Existing connections then don't wait for the other hosts, except at the servers of published ports.
+            // Restore at once from the records that this host has, so that existing connections needn't wait for the other hosts.
+            // The servers' entries for published ports and external clients still wait.
             if trustsOwnRecords { restore(closed, isClosed: true, isEarly: true, now: now) { _ in true } }
         }
         progress.barriers = progress.barriers.compactMap { advance($0, now: now) }
@@ -92,7 +95,8 @@ extension ConnectionCollector {
             isComplete =
                 requests.allSatisfy { replication.pendingPeers(of: $0).isDisjoint(with: awaited) }
                 && awaited.allSatisfy(replication.hasCompared)
-            // Another host may have a silent one's last records.
+            // Halfway to the timeout, compare tables with up to two hosts that have answered. They may have copies of a silent
+            // host's last records.
             if !isComplete, !barrier.hasAskedForCopies, now >= barrier.began + Self.barrierNanoseconds / 2 {
                 barrier.hasAskedForCopies = true
                 let responsive = Set(awaited).subtracting(requests.flatMap(replication.pendingPeers))
@@ -101,7 +105,8 @@ extension ConnectionCollector {
         }
         let isLate = !barrier.isOpen && now >= barrier.began + Self.barrierNanoseconds
         if isComplete || isLate, !barrier.zones.isEmpty {
-            // This host's own clients may have young connections with these ports, too.
+            // Publish local entries too: this host's own clients may have connections to the barrier's ports that have no record
+            // yet.
             publish(toward: Set(barrier.zones.values), now: now)
             let answered = Set(view.peers.filter { awaited.contains($0.value) && isComplete }.keys.map(Tag.host))
             let restored = view.zonesByTrackingID(barrier.zones.keys)
@@ -140,7 +145,7 @@ extension ConnectionCollector {
         post(.invalidate(Set(tags.values)))
     }
 
-    /// - Parameter isClosed: whether nothing has opened connections in the zones, so that records win against their entries.
+    /// - Parameter isClosed: whether the zones are still closed to new connections. A record then replaces a conflicting entry.
     /// - Parameter isOutdated: whether a record may lag behind its entry.
     /// - Parameter isEarly: whether the other hosts have yet to answer.
     private func restore(
@@ -155,7 +160,8 @@ extension ConnectionCollector {
             }
             var entries: [DatapathConnection] = []
             let ranked = records.filter { !contradictsRows($0) && state.successor(of: $0) == nil }.map {
-                // An earlier restore may have let the server reply, after the owner's host has answered.
+                // A server's entry from an earlier restore may have let the server reply after the owner's host sent this record,
+                // so the connection may be answered by now.
                 let mayBeAnswered = isOutdated($0) || hasServerEntry(of: $0, in: zoneOfPort[$0.value.server], now: now)
                 return (rank: rank(of: $0, mayBeAnswered: mayBeAnswered), record: $0)
             }
@@ -164,19 +170,21 @@ extension ConnectionCollector {
             }
             for var record in order.map(\.record) {
                 if mayHaveExpired(record, now: now) {
-                    // If its tuple is taken, its next datagram then gets another source port.
+                    // Restore the session as unanswered, so that its next datagram gets another source port if another connection
+                    // has taken its tuple.
                     record.value.phase = .unanswered
                 } else if isOutdated(record), !mayHaveCollided(record) {
-                    // The connection may have gone on in an entry that was lost.
+                    // Assume that the connection was established meanwhile: the lost entry may have been ahead of its record.
                     if record.value.phase.isHalfOpen { record.value.phase = .open }
                     if record.value.phase == .unanswered { record.value.phase = .answered }
                 }
-                // Uses are replicated rarely.
+                // A record's time of last use is rarely replicated, so count the restored entry as used now.
                 record.used = now
                 if let zone = zoneOfPort[record.key.owner], !omissions.contains(.clientRestore) {
                     entries.append(DatapathConnection(client: record, in: zone))
                 }
-                // Another host's published port may have got the tuple since. Its replies would go to the wrong host.
+                // Don't restore this server's entry before the other hosts answer. A connection through another host's published
+                // port may have the tuple by now, and its replies would go to the wrong host.
                 if isEarly, Transit.isEntry(record.key.tuple.destination) || record.value.traits.contains(.external) {
                     continue
                 }
@@ -184,7 +192,8 @@ extension ConnectionCollector {
                     entries.append(DatapathConnection(server: record, in: zone))
                 }
             }
-            // Unanswered rows may be left over from a request that collided with a connection whose record is yet to come.
+            // Until the other hosts answer, reserve only for answered rows. Unanswered rows may be left over from a request that
+            // collided with a connection whose record hasn't arrived yet.
             let rows = state.sourcePreservingTranslations().filter { !isEarly || $0.life.isAnswered }
             entries += reservations(for: rows, in: Set(zones.keys), &batch)
             if !isEarly { entries += closedEntries(in: zoneOfPort, now: now) }
@@ -201,19 +210,21 @@ extension ConnectionCollector {
                     counted.withLock { $0.restoredEntries += 1 }
                 }
             }
-            // Packets that have found their entry now needn't wait any longer.
+            // Release the ports' held packets for another lookup, because some now have an entry.
             batch.news.formUnion(zones.keys.compactMap(batch.view.port).map(batch.view.fabric.tag))
         }
     }
 
-    /// Decides between records with one tuple: first what the server's zone has claimed, then connections that are
-    /// answered, or may have been since their record was written.
+    /// A record's priority among records with one tuple; the highest is restored. A connection that the server's host has claimed
+    /// comes first, then connections that are answered, or may have been since their record was written.
     private func rank(of record: StoredRecord, mayBeAnswered: Bool) -> Int {
         let claim = state.record(EntryKey(owner: record.value.server, record.value.delivered))?.value
-        // A claim outlasts the handshake that it was written for, and the server may have given the tuple to another client since.
+        // Ignore the claim for a connection that is past its handshake. A claim outlasts the handshake that it was written for,
+        // and the server may have given the tuple to another client since.
         let isPastHandshake = record.value.phase == .open || record.value.phase == .closing
         if let claim, claim.isClaim, claim.claimant == record.value.claimant, !isPastHandshake { return 3 }
-        // A crash may have taken a reservation's rows, and brought back those of an earlier connection to another server.
+        // Rank a reservation last if its NAT and its path name different servers. A crash may have lost its rows, and brought
+        // back the rows of an earlier connection to another server.
         if record.value.label.isReservation, record.value.translated.destination != record.value.delivered.destination {
             return 0
         }
@@ -221,7 +232,7 @@ extension ConnectionCollector {
         return mayBeAnswered ? (mayHaveCollided(record) ? 1 : 2) : 0
     }
 
-    /// Whether an unanswered connection has the server tuple of another client tuple's connection, which is answered.
+    /// Whether a record is unanswered, and its tuple at the server belongs to an answered connection with another client tuple.
     private func mayHaveCollided(_ record: StoredRecord) -> Bool {
         guard !record.value.phase.isAnswered,
             let holder = state.liveRecord(of: record.value.delivered.reversed, sentBy: record.value.server)
@@ -237,13 +248,15 @@ extension ConnectionCollector {
         return !entry.label.isClient && entry.label.claimant == record.value.claimant
     }
 
-    /// Other hosts keep the record of a UDP session for a while after the session and its server's entry have expired.
+    /// Whether a UDP session's lifetime has passed since its recorded last use. Other hosts keep the record for a while after the
+    /// session and its server's entry have expired.
     private func mayHaveExpired(_ record: StoredRecord, now: UInt64) -> Bool {
         record.value.phase == .answered && record.value.isOwnedByEntry
             && now >= record.used + UInt64(record.value.lifetimeSeconds) * 1_000_000_000
     }
 
-    /// Whether a record is the reservation of an earlier connection. Rows own the present one, and reach other hosts sooner.
+    /// Whether a reservation's record disagrees with the current rows, and so describes an earlier connection. The rows are
+    /// right, because they reach other hosts sooner than records.
     private func contradictsRows(_ record: StoredRecord) -> Bool {
         record.value.label.isReservation
             && record.rows.contains { row in
@@ -253,7 +266,8 @@ extension ConnectionCollector {
             }
     }
 
-    /// Returns whether the entry was added. A rival is an outdated copy, or a connection that opened just after a flush.
+    /// Replaces the entries that have a restored entry's tuples: outdated copies, or connections that opened just after a flush.
+    /// Returns whether the restored entry was added.
     private func replaceRivals(of entry: DatapathConnection, now: UInt64) -> Bool {
         let rivals = [entry.tuple, entry.translated.reversed].compactMap { tracker.find($0, in: entry.zone, now: now) }
         for rival in rivals {
@@ -262,13 +276,15 @@ extension ConnectionCollector {
                 if rival.phase.isHalfOpen, !entry.phase.isHalfOpen { tracker.update(entry) }
                 return false
             }
-            // Only a SYN opens a TCP entry, so the client has ended the recorded connection.
+            // Keep the half-open entry. Only a SYN creates one, so the client has ended the recorded connection and begun
+            // another.
             if rival.tuple == entry.tuple, entry.tuple.ipProtocol == IPProtocol.tcp, rival.label.isClient,
                 rival.phase.isHalfOpen
             {
                 return false
             }
-            // An entry of version 0.5.0 knows better than the rows that were derived from it.
+            // While the cluster has no records (version 0.5.0), keep the client's entry. It is more accurate than a reservation
+            // made from rows, which were derived from that entry.
             if entry.label.isClient, entry.label.isReservation, rival.label.isClient,
                 !view.withLock({ $0.scope.hasRecords })
             {
@@ -279,7 +295,8 @@ extension ConnectionCollector {
         return tracker.add(entry, now: now)
     }
 
-    /// Reservations for connections that rows own without a record: they began at a port without a zone, or in an earlier version.
+    /// Builds reservations for connections that rows own and that have no record, because they began at a port without a zone, or
+    /// under an earlier version.
     func reservations(for rows: [TranslationTable.Record], in zones: Set<UInt16>, _ batch: inout Batch)
         -> [DatapathConnection]
     {
@@ -302,7 +319,8 @@ extension ConnectionCollector {
             let inner = fabric.topology.ports(of: router).first { !$0.path.isOutside }.flatMap { fabric.port($0.path) }
             let outside = fabric.port(PortPath(outsideOf: router, on: fabric.localHost))
             for row in rows {
-                // The server's zone may have given the tuple of a finished connection to one that has no record yet.
+                // A finished connection gets no server's entry: the server's zone may have given its tuple to a connection that
+                // has no record yet.
                 let hasServerEntry = view.scope.hasRecords && !row.life.isFinished
                 for (zone, tenant) in hasServerEntry ? zoneOfAddress[row.reply.source] ?? [] : []
                 where tenant == .tenant(router.tenant) {
@@ -311,7 +329,7 @@ extension ConnectionCollector {
                     )
                     entries.append(DatapathConnection(zone: zone, tuple, translated: tuple, label, used: row.life.used))
                 }
-                // An external client's next request tells which host it uses.
+                // Reserve nothing for an external client here, because only its next request tells which host it uses.
                 guard !row.life.isExternal, hasOtherClients || zoneOfAddress[row.original.source] != nil,
                     let start = Transit.isEntry(row.original.destination) ? outside : inner,
                     let port = batch.simulator.origin(of: row.original, routerPort: start),
@@ -327,7 +345,8 @@ extension ConnectionCollector {
 
     // MARK: - Flushes
 
-    /// Closes the zones that have lost their sentinel. A flush of the whole table shows in any one of them.
+    /// Closes the zones that have lost their sentinel, so that a barrier restores them. Without `inAllZones`, one zone is checked
+    /// first, which is enough to detect a flush of the whole table.
     func noticeFlush(inAllZones: Bool = false, now: UInt64) {
         let (keys, hasRecords) = view.withLock { ($0.keys, $0.scope.hasRecords) }
         let sentinels = keys.lazy.filter { [state] in !state.isRestoring($0.value) }.map {
@@ -354,14 +373,16 @@ extension ConnectionCollector {
 
     // MARK: - Other hosts' barriers
 
-    /// Call this only while all flows follow the view, and no departed zone has entries.
+    /// Publishes the records that other hosts' barriers have requested. Call this only when all flows reflect the current
+    /// topology, and the zones that ports have left are empty.
     func answerRecordRequests(now: UInt64) {
         let view = view.withLock { $0 }
         guard let replication = view.replication, case let waiting = replication.waitingRequests, !waiting.isEmpty
         else {
             return
         }
-        // Records that a new node wrote before it heard from a host reach that host only by their first comparison.
+        // Answer a host only after the first table comparison with it. Records that this node wrote before it heard from that
+        // host get there in no other way.
         let (ready, ports) = view.fabric.ports(
             askedBy: waiting.filter { replication.hasCompared(with: $0.peer) }, peers: view.peers)
         if ready.isEmpty { return }
@@ -369,7 +390,7 @@ extension ConnectionCollector {
         replication.notePublished(ready, now: now)
     }
 
-    /// Brings the records of connections to the ports with some tunnel keys up to date, in all phases.
+    /// Updates the records of this host's connections, in any phase, to the ports whose tunnel keys are in `ports`.
     private func publish(toward ports: Set<UInt32>, now: UInt64) {
         noticeFlush(inAllZones: true, now: now)
         var seen: Set<Tag> = []
@@ -381,7 +402,8 @@ extension ConnectionCollector {
                 let key = EntryKey(owner: batch.view.fabric.trackingID(of: port), entry.tuple)
                 seen.insert(.entry(key.tuple, sentBy: key.owner))
                 if record(of: entry, at: port, batch.view)?.value.phase == entry.phase { return }
-                // An earlier connection with the same tuple may have gone to one of the ports.
+                // Also check the server in the stored record: an earlier connection with this tuple may have gone to one of
+                // `ports`.
                 let peers = [entry.label.peer, state.record(key)?.value.label.peer ?? entry.label.peer]
                 if entry.label.isReservation || peers.contains(where: ports.contains) { publish(entry, &batch) }
                 if entry.phase == .closed, ports.contains(entry.label.peer) { batch.closedEntries.append(entry) }
@@ -393,8 +415,9 @@ extension ConnectionCollector {
 }
 
 extension Fabric {
-    /// The requests that this host can answer, and the tunnel keys of their ports. A host that hasn't seen a port's move yet still
-    /// opens connections to its old place, or is that place.
+    /// The record requests that this host can answer, and the tunnel keys of their ports. A request waits until this host's
+    /// topology shows the port on the requesting host. Until then, this host may open connections to the port's old host, or be
+    /// that host.
     func ports(askedBy requests: [RecordRequests.Received], peers: [String: PeerID]) -> (
         ready: [RecordRequests.Received], ports: Set<UInt32>
     ) {
@@ -402,7 +425,8 @@ extension Fabric {
         for request in requests {
             guard let host = peers.first(where: { $0.value == request.peer })?.key else { continue }
             let bound = topology.ports.bound(to: host).values.joined().compactMap { topology.ports[$0] }
-            // Only its own host has connections to a router's outside port, unless that host has provider addresses.
+            // Leave out a router's outside port, unless its host has provider addresses: otherwise no other host has connections
+            // to that port.
             let keys = Set(
                 bound.filter { port in
                     !port.path.isOutside

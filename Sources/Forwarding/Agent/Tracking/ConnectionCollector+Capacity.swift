@@ -8,7 +8,7 @@ import Synchronization
 import Topology
 import Wire
 
-/// Quotas, and room in a full table.
+/// Enforces connection quotas, and makes room in a full conntrack table.
 ///
 /// | the table is fuller than | what happens |
 /// |---|---|
@@ -16,9 +16,11 @@ import Wire
 /// | 3/4 after that | tenants with an equal share or more open no connections |
 /// | 7/8 | no tenant does; the rest is for the host's own connections |
 extension ConnectionCollector {
-    /// Flows may commit so many connections between two sweeps. Closer to a quota, the node counts each one.
+    /// The number of connections that flows may commit between two sweeps. If a tenant has less room than this in its quota, the
+    /// node counts each of its new connections.
     private static let burst = 32_768
-    /// Eviction may take half of the time, at 2.5 microseconds an entry.
+    /// Delay until the next eviction, per entry in the table. Eviction costs 2.5 microseconds an entry, so it takes at most half
+    /// of the time.
     private static let nanosecondsPerEntry: UInt64 = 5000
 
     func followLimits(_ progress: inout Progress, now: UInt64) {
@@ -46,7 +48,8 @@ extension ConnectionCollector {
         if isChanged { post(.invalidate([TrackingScope.tag])) }
     }
 
-    /// The tenants within a burst of a quota, and those within an eighth of one.
+    /// Returns the tenants with room for fewer than `burst` connections in a quota (`counted`), and those with at most an eighth
+    /// of a quota left (`crowded`).
     ///
     /// - Parameter assumingAllEntries: whether each tenant is also charged with all entries of the table.
     func tenantsNearQuotas(assumingAllEntries: Bool = false) -> (counted: Set<Tag>, crowded: Set<Tag>) {
@@ -83,11 +86,11 @@ extension ConnectionCollector {
         var usedSecond: UInt64
     }
 
-    /// Returns the tenants that may open no connections.
+    /// Evicts entries from a crowded conntrack table. Returns the tenants that may open no new connections.
     private func makeRoom(count: Int, limit: Int, now: UInt64) -> (tenants: Set<Tag>, all: Bool) {
         withBatch(now) { batch in
             var census: [Tag: Int] = [:]
-            // Sorting the entries themselves would take longer than the sweep.
+            // Group the entries into classes and sort only those, because sorting all entries would take longer than the sweep.
             var candidates: [EvictionClass: [DatapathConnection]] = [:]
             var left = count
             visit(.all, &batch) { entry, batch in
@@ -111,11 +114,12 @@ extension ConnectionCollector {
                     left -= 1
                     census[largest, default: 0] -= 1
                 }
-                // Eviction has fallen behind, so the datapath itself drops new connections.
+                // Report a shortage if the table is nearly full: eviction has fallen behind, so the datapath itself drops new
+                // connections.
                 if count > limit / 16 * 15 { state.shortages.note(Shortage(.conntrack, of: largest)) }
             }
             guard left > limit / 4 * 3 else { return ([], false) }
-            // One more tenant is assumed, which may still come.
+            // Divide by one more than the number of tenants, to leave a share for a tenant that has no entries yet.
             let share = limit / 4 * 3 / (census.count + 1)
             return (Set(census.filter { $0.value >= share }.keys), left > limit / 8 * 7)
         }

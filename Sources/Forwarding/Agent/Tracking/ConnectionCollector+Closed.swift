@@ -6,15 +6,17 @@ import FlowTables
 import Simulation
 import Wire
 
-/// Closed connections follow a port to its new host. The kernel takes a retransmitted FIN for the second one, so the other end
-/// of such a connection may still have data to send. Their records are written only for a barrier, and no packet looks them up.
+/// Moves the entries of closed TCP connections with a port that migrates. The kernel takes a retransmitted FIN for the second
+/// FIN, so one end of a closed connection may still have data to send. The records of these connections are written only for a
+/// barrier, and no packet looks them up.
 extension ConnectionCollector {
-    /// For one barrier. A busy server has many more, and its new connections wait meanwhile.
+    /// The most closed TCP connections that one barrier restores. A busy server has many more, and restoring them all would delay
+    /// its new connections.
     private static let maxClosed = 4096
 
-    /// Writes the records of the most recently used among the closed clients' entries that a batch has collected.
+    /// Writes records for the most recently used clients' entries in `batch.closedEntries`.
     ///
-    /// - Parameter hosts: the number of hosts that do so for the same barrier, and share its limit.
+    /// - Parameter hosts: the number of hosts that write these records for one barrier, and so share `maxClosed`.
     func publishClosed(sharedBy hosts: Int = 1, _ batch: inout Batch) {
         guard batch.view.scope.hasRecords else { return }
         let fabric = batch.view.fabric
@@ -24,7 +26,7 @@ extension ConnectionCollector {
                 case .delivered(let path) = entry.route(from: port, &batch.simulator)
             else { continue }
             let key = EntryKey(owner: fabric.trackingID(of: port), entry.tuple)
-            // A packet thread may have recorded a new connection with this tuple since the batch saw the entry.
+            // Don't overwrite a live record: a packet thread may have recorded a new connection with this tuple since the dump.
             guard state.record(key)?.value.phase.hasEnded != false else { continue }
             var record = makeRecord(of: entry, at: port, path, batch.view)
             record.traits.insert(.followsPort)
@@ -51,14 +53,15 @@ extension ConnectionCollector {
         let records = state.records { key, record in
             record.traits.contains(.followsPort) && (zones[key.owner] != nil || zones[record.server] != nil)
         }
-        // The client may have opened the same tuple at another edge since, and that connection may move here.
+        // Skip a closed connection if its client has since opened the same tuple at another edge, because that later connection
+        // may move to this zone.
         let current = records.filter { record in
             guard let rival = state.rival(of: record), rival.key.tuple == record.key.tuple else { return true }
             return rival.used < record.used
         }
         return current.sorted { $0.used > $1.used }.flatMap { stored in
             var record = stored
-            // Uses are replicated rarely.
+            // A record's time of last use is rarely replicated, so count the restored entry as used now.
             record.used = now
             return [
                 zones[record.key.owner].map { DatapathConnection(client: record, in: $0) },

@@ -21,19 +21,20 @@ extension ConnectionCollector {
         return tracker.add(reservation, now: now)
     }
 
-    /// Has a reservation and its record follow a request that takes another next hop, and so perhaps reaches another server.
+    /// Updates a reservation and its record when a request takes another next hop, and so may reach another server.
     func redirectReservation(of request: FlowKey, in zone: UInt16, now: UInt64) {
         guard var entry = tracker.find(request.tuple, in: zone, now: now), entry.label.isReservation,
             entry.label.isClient, entry.tuple == request.tuple, entry.label.nextHopMAC != request.etherDestination
         else { return }
         (entry.label.clientMAC, entry.label.nextHopMAC) = (request.etherSource, request.etherDestination)
-        // An update keeps the label.
+        // Remove the entry and add it again, because an update wouldn't change the MACs in its label.
         tracker.remove(entry)
         tracker.add(entry, now: now)
         withBatch(now) { publish(entry, &$0) }
     }
 
-    /// Gives a packet that no entry has accepted the entry of its connection. Returns whether a zone has that connection now.
+    /// Restores or repairs the entry for a packet that matched none. Returns whether the packet should be looked up again,
+    /// because the zone has the connection now or a barrier is restoring the zone.
     ///
     /// - Parameter mayHaveEntry: whether to look for an entry even without a record. The kernel rejects segments outside the TCP
     ///   window that it has seen, as after a packet that bypassed the zone.
@@ -48,7 +49,7 @@ extension ConnectionCollector {
             $0.key.owner == port ? DatapathConnection(client: $0, in: zone) : DatapathConnection(server: $0, in: zone)
         }
         if var entry = tracker.find(tuple, in: zone, now: now) {
-            // A reset outside the window may be forged.
+            // Update the entry only for an ACK without RST, because a reset outside the TCP window may be forged.
             if !pass.isRepeated, key.tcpFlags & (TCPFlags.ack | TCPFlags.rst) == TCPFlags.ack, !entry.phase.hasEnded {
                 if entry.phase.isHalfOpen { entry.phase = .open }
                 tracker.update(entry)
@@ -56,7 +57,8 @@ extension ConnectionCollector {
             return !entry.phase.hasEnded
         }
         noticeFlush(now: now)
-        // Only the barrier learns of young connections, and whether a record is still current. The second lookup waits for it.
+        // If a barrier is restoring the zone, add nothing, and let the packet's second lookup wait. Only the barrier learns of
+        // connections without a record, and whether a record is still current.
         if view.withLock({ $0.keys[zone] }).map(state.isRestoring) == true { return true }
         guard var wanted, !omissions.contains(wanted.label.isClient ? .clientRestore : .serverRestore) else {
             return false
@@ -66,7 +68,8 @@ extension ConnectionCollector {
         return tracker.add(wanted, now: now)
     }
 
-    /// Reserves the connection of a reply that an earlier version's host has sent without NAT. Returns whether rows know it.
+    /// Adds the reservation for a reply that a host with an earlier version has sent without applying NAT. Returns whether rows
+    /// know the connection, and a reservation was added.
     func reserve(forReply tuple: ConnectionTuple, in zone: UInt16, now: UInt64) -> Bool {
         withBatch(now) { batch in
             let rows = batch.view.fabric.routers.filter { $0.translation >= 0 }.compactMap {
@@ -78,8 +81,8 @@ extension ConnectionCollector {
         }
     }
 
-    /// Replaces a server's entry that names an earlier owner. The request alone can't: a datagram doesn't tell that its session
-    /// was answered, and conntrack creates no entry for a FIN.
+    /// Removes a server's entry that names an earlier claimant, and rebuilds it from the current record. Committing the request
+    /// wouldn't be enough: a datagram doesn't tell that its session was answered, and conntrack creates no entry for a FIN.
     func replaceServerEntry(_ request: ConnectionTuple, in zone: UInt16, now: UInt64) {
         tracker.find(request, in: zone, now: now).map(tracker.remove)
         guard let server = view.withLock({ view in view.port(zone).map(view.fabric.trackingID(of:)) }),
@@ -90,7 +93,8 @@ extension ConnectionCollector {
         tracker.add(DatapathConnection(server: record, in: zone), now: now)
     }
 
-    /// Fragments bypass the zones. A server's entry that stayed unanswered would free a translated tuple long before its rows do.
+    /// Marks a server's entry as answered for a fragmented reply, which bypasses the zones. An unanswered entry would expire, and
+    /// free its translated tuple, long before the connection's rows do.
     func noteFragmentedReply(_ tuple: ConnectionTuple, in zone: UInt16, now: UInt64) {
         guard var entry = tracker.find(tuple, in: zone, now: now), !entry.label.isClient, entry.phase == .unanswered,
             entry.tuple != tuple, entry.label.peer != 0
@@ -99,7 +103,7 @@ extension ConnectionCollector {
         markAnswered(entry, now: now)
     }
 
-    /// Replaces the entry of a UDP session, because an update changes only the phase of TCP.
+    /// Marks a UDP entry as answered by removing it and adding it again, because an update can change the phase only for TCP.
     func markAnswered(_ entry: DatapathConnection, now: UInt64) {
         var answered = entry
         answered.phase = .answered
@@ -113,7 +117,8 @@ extension ConnectionCollector {
         else {
             return
         }
-        // The packet at hand may be the one that has ended the entry. Rows must translate it as the entry did.
+        // Treat an ended entry as still alive: the current packet may be the FIN or reset that ended it, and rows must translate
+        // that packet as the entry did.
         if entry.phase.hasEnded { entry.phase = entry.phase == .closed ? .closing : .open }
         withBatch(now) { keepingConnection ? handOver(entry, &$0) : remove(entry, &$0) }
     }
@@ -123,8 +128,8 @@ extension ConnectionCollector {
         withBatch(now) { publish(entry, &$0) }
     }
 
-    /// Gives a new connection another source port, because its server has one with the same tuple. Returns the port.
-    /// A client that reconnects by another edge keeps its port.
+    /// Resolves a collision by giving the new connection another source port. Returns the source port to resend the request with,
+    /// or `nil` to drop the request. A client that reconnects by another edge keeps its source port.
     func changeSourcePort(
         of request: FlowKey, _ hints: [EntryQuery.Hint], isPublished: Bool, serverKey: UInt32, now: UInt64
     ) -> UInt16? {
@@ -135,7 +140,8 @@ extension ConnectionCollector {
                     entry.label.peer == serverKey, batch.view.fabric.isPublished(entry.tuple, at: owner) == isPublished
                 else { continue }
                 let known = record(of: entry, at: owner, batch.view)
-                // The server's entry is outdated instead, which the record corrects.
+                // An answered connection hasn't collided; the server's entry is outdated. Publish the record, which corrects that
+                // entry.
                 if entry.phase.isAnswered, !request.isSYN, known.flatMap(state.successor) == nil {
                     publish(entry, &batch)
                     return nil
@@ -154,8 +160,8 @@ extension ConnectionCollector {
         }
     }
 
-    /// Tells a server's host that a returned SYN is no collision, if the connection that has its tuple there had the same client
-    /// tuple at another edge. Returns whether to send the SYN again. Its TTL bounds the attempts.
+    /// Handles a SYN that the server's zone returned as a collision, although its client only reconnected with the same tuple by
+    /// another edge: sends the new record to the server's host. Returns whether to resend the SYN, whose TTL bounds the attempts.
     func publishesReconnect(_ entry: DatapathConnection, as request: FlowKey, serverKey: UInt32, _ batch: inout Batch)
         -> Bool
     {

@@ -13,10 +13,11 @@ extension ConnectionCollector {
     /// Time for which the record of an ended connection is kept, so that it reaches all hosts.
     private static let endedSeconds: UInt32 = 60
 
-    /// Rows learn of their own flows' packets within this time.
+    /// The longest delay until a row's time of last use reflects the packets that its flows have forwarded.
     private static let rowLagNanoseconds: UInt64 = 5_000_000_000
 
-    /// In one batch, for records and for claims. Keeps a SYN flood from delaying a barrier or the node's stop.
+    /// The most half-open records, and the most claims, that one batch writes. Keeps a SYN flood from delaying a barrier or the
+    /// node's stop.
     private static let maxHalfOpen = 16_384
 
     func lifetime(of entry: DatapathConnection, for owner: ConnectionOwner) -> UInt64 {
@@ -27,7 +28,8 @@ extension ConnectionCollector {
         let lifetime = state.lifetimes(in: record.charged.tenant).nanoseconds(
             in: record.phase, isDNS: record.label.isDNS)
         let seconds = UInt32(lifetime / 1_000_000_000)
-        // Hosts may keep rows a quarter longer. Without the record, the server's zone would take their requests for collisions.
+        // A reservation's record lives a quarter longer, because hosts may keep its rows that long. Without the record, the
+        // server's zone would take the connection's requests for collisions.
         return record.label.isReservation ? seconds + seconds / 4 : seconds
     }
 
@@ -36,7 +38,7 @@ extension ConnectionCollector {
         entry.following(lifeOfRows(entry, at: port, &batch))
     }
 
-    /// `nil` if a reservation's rows have expired, or are still on another host.
+    /// The phase and last use of a reservation's rows; `nil` if the rows have expired, or are still on another host.
     ///
     /// - Parameter renewsRows: whether the reservation's last use counts for its rows. It must not while a packet waits for the
     ///   other hosts, because that packet may belong to a later connection with the same tuple.
@@ -51,8 +53,8 @@ extension ConnectionCollector {
         let row = rows?.first { if case .translation = $0 { true } else { false } } ?? rows?.last
         guard let row, let life = state.life(of: row, now: batch.now) else { return nil }
         let isTranslatedByRows = if case .translation(let use) = row { !use.isLent } else { false }
-        // Unconfirmed replies pass the reservation, but not the rows. The client's ACK tells of a SYN-ACK. Nothing tells of a
-        // datagram, so assume one.
+        // Unconfirmed replies pass the reservation but not the rows, so mark the rows as answered here. For TCP, the client's ACK
+        // implies a SYN-ACK. For UDP, nothing reveals a reply, so assume that there was one.
         let hasSYNACK = life.phase == .opening && !life.awaitsPacket(isReturn: false)
         let mayHaveReply = life.phase == .unanswered && hasSeveralExits && !entry.label.isDNS
         if !isTranslatedByRows, hasSYNACK || mayHaveReply {
@@ -61,7 +63,8 @@ extension ConnectionCollector {
                 _ = state.learn(reply, now: life.used, newEntries: &batch.entries)
             }
         }
-        // After a hand-over, the server's entry may still carry the replies. They pass the reservation, but not the rows.
+        // Keep the rows alive while the reservation is in use. After a hand-over, the server's entry may still carry the replies,
+        // which then pass the reservation but not the rows.
         if renewsRows, !life.isFinished, entry.used > life.used + Self.rowLagNanoseconds {
             state.keepAlive(rows ?? [], used: entry.used, newEntries: &batch.entries)
         }
@@ -79,7 +82,8 @@ extension ConnectionCollector {
     /// - Parameter isStream: whether a UDP session has just proved to be more than a single exchange.
     func publish(_ found: DatapathConnection, isStream: Bool = false, _ batch: inout Batch) {
         let (view, fabric) = (batch.view, batch.view.fabric)
-        // A closed zone has only copies of records, or entries that a flush has let in.
+        // Publish nothing from a zone that a barrier is restoring. It has only copies of records, or entries committed just after
+        // a flush.
         guard view.scope.hasRecords, batch.hasRows || !found.label.isReservation, let port = view.port(found.zone),
             !state.isRestoring(fabric.ports[Int(port.value)].tunnelKey)
         else { return }
@@ -88,7 +92,7 @@ extension ConnectionCollector {
         let key = EntryKey(owner: fabric.trackingID(of: port), entry.tuple)
         if entry.phase.hasEnded {
             guard let known = state.record(key) else { return }
-            // A barrier may still need the record of this closed entry.
+            // End the record, unless it already describes this ended entry: a barrier may still need that record.
             let isCurrent = known.value.phase == entry.phase && entry.isCopied(by: known.value)
             if !isCurrent { end(known, &batch) }
             return
@@ -103,7 +107,8 @@ extension ConnectionCollector {
         switch entry.route(from: port, &batch.simulator) {
         case .delivered(let path):
             record = makeRecord(of: entry, at: port, path, view)
-            // To a firewall that was added later, the connection is new.
+            // If the path has changed, remove a connection that it now denies. A firewall that was added later treats the
+            // connection as new.
             if let known, known.value.path != record?.path, !entry.label.isReservation,
                 batch.simulator.isFiltered(entry.tuple, entry.label, from: port, knowing: known.rows)
             {
@@ -130,8 +135,8 @@ extension ConnectionCollector {
         batch.news.formUnion(state.publish(key, record, used: entry.used, newEntries: &batch.entries))
     }
 
-    /// Records a server's entry that is about to be lost, if it has no reply yet. The owners of such a connection and of one
-    /// that collided with it have equal records, so only this entry tells which has the tuple.
+    /// Publishes a claim for an unanswered server's entry that is about to be lost. The records of two colliding requests look
+    /// alike, so only this entry tells which request the server has accepted.
     func publishClaim(_ entry: DatapathConnection, _ batch: inout Batch) {
         guard batch.view.scope.hasRecords, !entry.phase.isAnswered, !entry.label.isDNS, entry.label.peer != 0,
             batch.claims < Self.maxHalfOpen, let port = batch.view.port(entry.zone)
@@ -147,7 +152,7 @@ extension ConnectionCollector {
         _ = state.publish(key, claim, used: batch.now, newEntries: &batch.entries)
     }
 
-    /// - Parameter path: `nil` if it is unknown for now. The record then has what the entry itself tells.
+    /// - Parameter path: `nil` if the connection's path is unknown for now. The record then has only what the entry tells.
     func makeRecord(of entry: DatapathConnection, at port: PortIndex, _ path: Simulator.EntryPath?, _ view: View)
         -> EntryRecord
     {
@@ -182,7 +187,7 @@ extension ConnectionCollector {
 
     func end(_ record: StoredRecord, _ batch: inout Batch) {
         guard record.value.isRestorable else { return }
-        // A record that is about to expire everywhere needs no message.
+        // Don't replicate the end of a DNS query's record, or of any record that is about to expire on all hosts anyway.
         let expiry = record.used + UInt64(record.value.lifetimeSeconds) * 1_000_000_000
         if record.value.label.isDNS || (batch.now..<batch.now + StateLimits.comparedNanoseconds).contains(expiry) {
             return
@@ -202,8 +207,8 @@ extension ConnectionCollector {
         end(record, &batch)
     }
 
-    /// A client that waits for data would never notice that its server is gone. It replies to a segment outside its window, and
-    /// the rows reset that reply.
+    /// Ends a connection whose server is gone. A TCP client that only waits for data would never notice, so send it an ACK
+    /// outside its window. The client replies, and the rows answer that reply with a reset.
     private func dismiss(_ entry: DatapathConnection, at port: PortIndex, _ batch: inout Batch) {
         guard entry.phase == .open || entry.phase == .closing else { return remove(entry, &batch) }
         handOver(entry, &batch)
@@ -223,7 +228,8 @@ extension ConnectionCollector {
         var record = record(of: entry, at: port, batch.view)?.value
         switch entry.route(from: port, &batch.simulator) {
         case .delivered(let path), .retargeted(let path?):
-            // An existing record has only the devices that have allowed the connection, unless it was written without a path.
+            // Prefer the existing record, which lists only the devices that have allowed the connection. Make a new record if
+            // there is none, or if it was written without a path and the current path allows the connection.
             let rows = record?.path.rows(after: entry.tuple) ?? []
             if rows.count <= 1, path.rows.count > rows.count || record == nil,
                 record == nil || !batch.simulator.isFiltered(entry.tuple, entry.label, from: port, knowing: rows)
@@ -237,7 +243,7 @@ extension ConnectionCollector {
         {
             return remove(entry, &batch)
         }
-        // Rows may never see the first reply.
+        // Hand an unanswered UDP session over as answered, because its first reply may bypass the rows.
         record?.phase = entry.phase == .unanswered ? .answered : entry.phase
         guard let record, adopt(EntryKey(owner: batch.view.fabric.trackingID(of: port), entry.tuple), record, &batch)
         else { return remove(entry, &batch) }
@@ -246,13 +252,15 @@ extension ConnectionCollector {
         tracker.update(reservation)
     }
 
-    /// Whether another connection is known to have the tuple of an unanswered one at their server. Its rows must not be displaced.
+    /// Whether another, answered connection has this unanswered connection's tuple at the server. A hand-over must not displace
+    /// that other connection's rows.
     private func mayHaveCollided(_ record: EntryRecord, _ key: EntryKey) -> Bool {
         guard let rival = state.liveRecord(of: record.delivered.reversed, sentBy: record.server) else { return false }
         return rival.key != key && rival.value.phase.isAnswered
     }
 
-    /// Returns false if there is no room for the rows.
+    /// Makes the rows that a record lists, and republishes the record as a reservation. Returns false if there is no room for the
+    /// rows.
     func adopt(_ key: EntryKey, _ record: EntryRecord, _ batch: inout Batch) -> Bool {
         guard
             let news = state.adopt(
@@ -269,7 +277,8 @@ extension ConnectionCollector {
         return true
     }
 
-    /// Empties the zones that their ports have left. A port that is still here without a zone needs rows.
+    /// Empties the zones that their ports have left, after publishing their connections. Connections that can't continue in
+    /// another zone are handed over to rows.
     func releaseDeparted(now: UInt64) {
         guard view.withLock({ !$0.departed.isEmpty }) else { return }
         let released = withBatch(now) { batch in
@@ -293,7 +302,8 @@ extension ConnectionCollector {
         view.withLock { view in view.departed = view.departed.filter { released[$0.key] != $0.value } }
     }
 
-    /// Answers another host's query, or one of a packet thread. Returns the keys of the owners' entries that this host has.
+    /// Answers a query from another host or a local packet thread, by publishing or handing over the clients' entries that its
+    /// hints name. Returns the keys of the connections found.
     package func answer(_ query: EntryQuery, now: UInt64) -> [EntryKey] {
         withBatch(now) { batch in
             var found: [EntryKey] = []
@@ -316,7 +326,8 @@ extension ConnectionCollector {
                     publish(entry, &batch)
                 }
             }
-            // The owner's port may have moved to a kernel without zones.
+            // The client's port may have moved to this host and got no zone. With no entry to hand over, make the rows from the
+            // record.
             guard found.isEmpty, query.handsOver, let record = state.liveRecord(of: query.tuple, sentBy: query.sender),
                 record.value.isOwnedByEntry,
                 query.hints.contains(where: { batch.view.hasPortWithoutZone($0.port, record.key.owner) })
@@ -325,7 +336,7 @@ extension ConnectionCollector {
         }
     }
 
-    /// Replaces or ends a zone's record whose connection has closed, although no sweep has seen that yet.
+    /// Updates or ends a record if its connection has ended in the zone, and no sweep has noticed yet.
     private func correct(_ record: StoredRecord, in zone: UInt16, _ batch: inout Batch) {
         guard let port = batch.view.port(zone), record.key.owner == batch.view.fabric.trackingID(of: port),
             !state.isRestoring(batch.view.fabric.ports[Int(port.value)].tunnelKey)
@@ -337,7 +348,7 @@ extension ConnectionCollector {
         } else if record.value.isOwnedByEntry, !batch.view.incomplete.contains(zone),
             Sentinel.find(in: zone, tracker, now: batch.now) != nil
         {
-            // No flush has taken the entry, so it has expired.
+            // The sentinel rules out a flush, so the missing entry has expired. End its record.
             end(record, &batch)
         }
     }
@@ -367,7 +378,7 @@ extension DatapathConnection {
     init(client record: StoredRecord, in zone: UInt16) {
         self.init(
             zone: zone, record.key.tuple, translated: record.value.translated, record.value.label, used: record.used)
-        // A reservation sees no replies, so it could never complete a handshake.
+        // Don't copy the phase to a reservation: it sees no replies, so it could never complete a handshake.
         if !label.isReservation { phase = record.value.phase }
     }
 
@@ -400,7 +411,8 @@ extension DatapathConnection {
     /// An answered DNS query isn't worth a record.
     var isFinishedQuery: Bool { label.isDNS && phase.isAnswered && !label.isReservation }
 
-    /// False if two threads committed different servers at once: the first sets the NAT, and the last the label.
+    /// Whether the label's target matches the entry's NAT. They differ if two threads committed different servers at once,
+    /// because the first commit sets the NAT, and the last sets the label.
     var isConsistent: Bool {
         label.target == 0 || label.hasLentPort
             || label.target == TrackingLabel.hash(ofTarget: translated.destination, port: translated.destinationPort)

@@ -12,7 +12,7 @@ import Wire
 extension ConnectionCollector {
     private static let sweepInterval: UInt64 = 750_000_000
     private static let reviewInterval: UInt64 = 30_000_000_000
-    /// An entry's record is checked again once its last packet is so much newer.
+    /// A sweep refreshes a record once the entry's last use is this many nanoseconds later than the record's.
     private static let refreshInterval: UInt64 = 1_500_000_000
 
     func sweep(_ requested: TrackerSweep, _ progress: inout Progress, now: UInt64) {
@@ -20,25 +20,29 @@ extension ConnectionCollector {
         // Quotas count records. Single UDP exchanges need one only if the table has enough entries to reach a quota.
         let near = tenantsNearQuotas(assumingAllEntries: true).counted
         let scope = near.isSubset(of: progress.fullyRecorded) ? requested : .all
-        // Tenants leave only at reviews, so that one at the threshold doesn't cause further reviews.
+        // Drop tenants from `fullyRecorded` only at reviews. Otherwise a tenant near the threshold would force a review each time
+        // it re-entered the set.
         let withQuotas = requested == .all ? near : near.union(progress.fullyRecorded)
         progress.fullyRecorded = withQuotas
         var (seen, count): (Set<Tag>, UInt64) = ([], 0)
         let activity = activity()
         withBatch(now) { batch in
-            // Reading even an empty kernel table takes milliseconds.
+            // Skip the dump if the last one found nothing and there was no activity since. Even an empty kernel table takes
+            // milliseconds to read.
             if activity != nil, progress.emptyAt[scope] == activity { return }
             visit(scope, &batch) { entry, batch in
                 count += 1
                 guard batch.view.keys[entry.zone] != nil, let port = batch.view.port(entry.zone) else {
-                    // An earlier run has left the entry. The view may be older than the entry, though.
+                    // No port has this zone, so remove the entry as a leftover of an earlier run. Check the current view first,
+                    // because the batch's view may be older than the entry.
                     if view.withLock({ ($0.keys[entry.zone] ?? $0.departed[entry.zone]) == nil }) {
                         tracker.remove(entry)
                     }
                     return
                 }
                 if entry.label.isReservation, !batch.hasRows { return }
-                // Following a reservation costs simulations, and a silent one has no news until it is idle.
+                // Skip a reservation without recent packets until it counts as idle. Checking its rows costs simulations, and
+                // would find nothing new.
                 if scope == .active, entry.label.isReservation, now > entry.used + 2 * Self.refreshInterval,
                     !entry.isIdle(now: now)
                 {
@@ -58,7 +62,8 @@ extension ConnectionCollector {
                     publish(entry, isStream: true, &batch)
                 } else if let known, batch.hasRows, entry.isCopied(by: known.value), state.hasLostLoan(key, known.value)
                 {
-                    // An idle connection would keep a whole window from other clients.
+                    // The connection's loan has ended, so hand it over to rows. Otherwise one idle connection would keep the
+                    // loan's whole range of SNAT ports from other clients.
                     handOver(entry, &batch)
                 } else if let known {
                     if scope == .all || !entry.isCopied(by: known.value) || known.value.phase != entry.phase
@@ -79,7 +84,8 @@ extension ConnectionCollector {
         }
         guard scope == .all else { return }
         progress.firstUse = progress.firstUse.filter { seen.contains($0.key) }
-        // Only reviews expire idle entries. They may take a twentieth of the time, at 2.5 microseconds an entry.
+        // Only reviews expire idle entries, so schedule the next within a quarter of the shortest configured lifetime. But limit
+        // reviews to a twentieth of the time, at 2.5 microseconds an entry.
         let shortest = view.withLock { $0.fabric }.topology.settings.values.flatMap(\.lifetimes.values).min()
         let wanted = min(Self.reviewInterval, shortest.map { UInt64($0) * 250_000_000 } ?? .max)
         progress.nextReview = now &+ max(wanted, min(count * 50_000, Self.reviewInterval))
@@ -87,7 +93,8 @@ extension ConnectionCollector {
         endVanished(except: seen, now: now)
     }
 
-    /// Whether a client's next packet may come in by another port. No barrier precedes that, so all its sessions need records.
+    /// Whether a client's next packet may come in by another virtual port. No barrier precedes that move, so even the client's
+    /// single UDP exchanges need records.
     private func mayClientMove(_ entry: DatapathConnection, from port: PortIndex, _ batch: inout Batch) -> Bool {
         let fabric = batch.view.fabric
         let record = fabric.ports[Int(port.value)]
@@ -105,7 +112,8 @@ extension ConnectionCollector {
         let isReservation = entry.label.isClient && entry.label.isReservation
         let life = isReservation ? lifeOfRows(entry, at: port, renewsRows: true, &batch) : nil
         var current = isReservation ? entry.following(life) : entry
-        // A server's entry must keep the tuple for as long as its owner does. It sees neither fragments nor the owner's restores.
+        // A server's entry must keep the tuple as long as the connection's owner does, so count the record's last use too. The
+        // server's entry sees neither fragments nor restores of the client's entry.
         if !entry.label.isClient, entry.tuple.ipProtocol == IPProtocol.udp,
             let record = state.liveRecord(of: entry.tuple.reversed, sentBy: batch.view.fabric.trackingID(of: port))
         {
@@ -127,8 +135,8 @@ extension ConnectionCollector {
         return true
     }
 
-    /// Parks the unanswered servers' entries of UDP sessions that rows keep. They could expire before the next review, and
-    /// free their tuple for another session.
+    /// Parks the unanswered servers' entries of UDP sessions that were handed over to rows. Otherwise the entries could expire
+    /// before the next review, and free their tuples for other sessions.
     func keepServerEntries(of handedOver: Set<EntryKey>, now: UInt64) {
         if handedOver.isEmpty { return }
         let zones = view.withLock { $0.zonesByTrackingID($0.keys.keys) }
@@ -158,8 +166,8 @@ extension ConnectionCollector {
         record.value.label.isReservation && record.rows.allSatisfy { state.life(of: $0, now: now)?.isFinished == false }
     }
 
-    /// Ends the records of open zones that have no entry. Sweeps skip idle entries, so they miss a server's reset. And a host
-    /// that was away may bring back the record of a connection that has ended since.
+    /// Ends the records whose entry has vanished from a complete zone. Sweeps skip idle entries, so they miss a server's reset.
+    /// Also, a host that was unreachable may bring back the record of a connection that has ended since.
     func endVanished(except seen: Set<Tag>, now: UInt64) {
         withBatch(now) { batch in
             let incomplete = batch.view.closed.union(batch.view.incomplete)
@@ -192,7 +200,7 @@ extension ConnectionCollector.Progress {
 }
 
 extension ConnectionCollector.View {
-    /// Whom an entry counts against, and whose lifetimes it has.
+    /// Whose quota an entry counts against, and whose configured lifetimes apply to it.
     func owner(of entry: DatapathConnection, at port: PortIndex) -> ConnectionOwner {
         fabric.owner(of: port, serving: entry.label.isClient ? fabric.port(ofKey: entry.label.peer) : nil)
     }

@@ -6,7 +6,8 @@ import FlowTables
 import Synchronization
 import Wire
 
-/// The one case in which a host writes another's record: the client has moved to its port, and the owner's host doesn't reply.
+/// Takeover, the only case in which a host writes another host's record: the client has moved to a port on this host, and the
+/// owner's host doesn't reply.
 extension ConnectionCollector {
     /// Hands a connection to rows in place of its owner's host.
     func takeOver(_ key: EntryKey, now: UInt64) {
@@ -18,7 +19,7 @@ extension ConnectionCollector {
         }
     }
 
-    /// Gives up the entries whose connections other hosts have taken over. Sweeps would skip them, because they are idle.
+    /// Gives up the entries whose connections other hosts have taken over. This can't be left to sweeps, which skip idle entries.
     func followTakeovers(_ keys: Set<EntryKey>, now: UInt64) {
         if keys.isEmpty { return }
         withBatch(now) { batch in
@@ -32,14 +33,16 @@ extension ConnectionCollector {
         }
     }
 
-    /// Removes this host's entries that have a successor, and ends their records. Sweeps would skip them, because they are idle.
+    /// Removes this host's entries that have a successor, and ends their records. This can't be left to sweeps, which skip idle
+    /// entries.
     func endSuperseded(among records: [StoredRecord], now: UInt64) {
         if records.isEmpty { return }
         withBatch(now) { batch in
             let zones = batch.view.zonesByTrackingID(batch.view.keys.keys)
             for record in records {
                 guard let zone = zones[record.key.owner], state.successor(of: record) != nil else { continue }
-                // The client may have returned with yet another connection, which has no record yet.
+                // Remove the entry only if it belongs to this record. The client may have come back to this port with yet another
+                // connection, which has no record yet.
                 if let entry = tracker.find(record.key.tuple, in: zone, now: now), entry.continues(record) {
                     tracker.remove(entry)
                 }
@@ -48,8 +51,9 @@ extension ConnectionCollector {
         }
     }
 
-    /// Removes closed entries, which have no live records. They would send a successor's packets to their own server.
-    /// The successor's SYN is enough, because conntrack also replaces a closed entry on a SYN.
+    /// Removes the entry of a closed TCP connection when its client opens the same tuple at another edge. If that successor moved
+    /// here, the old entry would send its packets to the old server. The successor's SYN is proof enough, because conntrack also
+    /// replaces a closed entry on a SYN.
     func removeClosedPredecessors(of opened: [EntryKey], now: UInt64) {
         if opened.isEmpty { return }
         let view = view.withLock { $0 }
@@ -67,7 +71,8 @@ extension ConnectionCollector {
             }
         }
         for key in opened {
-            // The tuple alone proves nothing: other tenants can use the VIP's address, in their networks or on other hosts.
+            // Look only in the zones of edges that can replace the successor's edge. An equal tuple elsewhere proves nothing:
+            // other tenants can use the VIP's address, in their networks or on other hosts.
             var zones = zonesByPeer[key.owner, default: []]
             if let edge = outsideByPeer[key.owner], view.fabric.isExternal(key.tuple, at: edge.port) {
                 zones.append(edge.zone)
@@ -81,7 +86,8 @@ extension ConnectionCollector {
         }
     }
 
-    /// Whether an unanswered entry continues a UDP session that got its replies at another edge. It must not expire sooner for that.
+    /// Whether an unanswered entry continues a UDP session that got its replies at another edge. The entry must then count as
+    /// answered, or it would expire too soon.
     func wasAnsweredElsewhere(_ entry: DatapathConnection, _ key: EntryKey, _ record: EntryRecord) -> Bool {
         guard entry.phase == .unanswered, !entry.label.isDNS, entry.tuple == record.delivered,
             let row = record.path.rows(after: key.tuple).first,
@@ -103,7 +109,8 @@ extension ConnectionCollector {
             tracker.update(reservation)
             return true
         }
-        // That connection has ended since. An entry that is in use belongs to a later one.
+        // The connection that was taken over has ended, so remove its entry. An entry that was used after the record belongs to a
+        // later connection, and stays.
         guard entry.used <= known.used else { return false }
         remove(entry, &batch)
         return true

@@ -10,7 +10,8 @@ import Synchronization
 import Topology
 import Wire
 
-/// Keeps a host's conntrack zones and their replicated records in step. Has no thread and no clock: its owner calls ``step(now:)``.
+/// Keeps a host's conntrack zones and their replicated records consistent. Has no thread and no clock: the agent calls
+/// ``step(now:)``.
 ///
 /// The states of a client's entry:
 ///
@@ -24,14 +25,14 @@ import Wire
 /// A barrier restores entries in their last published state. Servers' entries follow from the same records.
 ///
 /// Lock order: `progress`, then `view`, then the locks of ``StateTable`` and the tracker, none of which calls back. Packet
-/// threads never take `progress`, because a sweep holds it for long. What they write meanwhile, the next sweep reconciles.
+/// threads never take `progress`, because a sweep holds that lock for long. The next sweep reconciles what they write meanwhile.
 package final class ConnectionCollector: Sendable {
     /// Time between steps, nanoseconds.
     package static let stepInterval: UInt64 = 100_000_000
-    /// Time after which flows are taken to follow a new topology, unless ``settle()`` says so earlier.
+    /// Nanoseconds after a topology change until all flows are assumed to be updated, unless ``settle()`` reports that earlier.
     private static let settlingTime: UInt64 = 500_000_000
 
-    /// Parts to leave out, so that a simulation can show that it notices. A node has none.
+    /// Mechanisms that a test can disable, to prove that it detects their absence. A real node disables none.
     package struct Omissions: OptionSet, Sendable {
         package let rawValue: UInt8
         package init(rawValue: UInt8) { self.rawValue = rawValue }
@@ -50,15 +51,16 @@ package final class ConnectionCollector: Sendable {
         var peers: [String: PeerID] = [:]
         /// The tunnel key of each zone's port.
         var keys: [UInt16: UInt32] = [:]
-        /// The same for zones that their ports have left, until their entries are removed.
+        /// For each zone that its port has left, that port's tunnel key. Kept until the zone's entries are removed.
         var departed: [UInt16: UInt32] = [:]
         /// Ports that have never been bound, and so have no connections to restore.
         var unusedPorts: Set<UInt32> = []
-        /// Closed zones that have no barrier yet.
+        /// Zones that are closed to new connections, and whose barrier hasn't started yet.
         var closed: Set<UInt16> = []
         /// Zones whose barriers still expect records, even if a timeout has opened them.
         var incomplete: Set<UInt16> = []
-        /// Whether no port has just arrived in them, so that this host's own records may be restored at once.
+        /// Whether the zones were closed by a restart or a flush, rather than by a port's arrival. The barrier then restores
+        /// entries from the records that this host already has, before the other hosts answer.
         var trustsOwnRecords = false
         var settledAt: UInt64 = 0
         var needsReview = false
@@ -82,18 +84,19 @@ package final class ConnectionCollector: Sendable {
         var young: [DatapathConnection] = []
         /// When a sweep first saw each UDP session in use that hasn't proved to be a stream.
         var firstUse: [Tag: UInt64] = [:]
-        /// The tenants whose single UDP exchanges got records in the last sweep.
+        /// The tenants so close to a quota that the last sweep wrote records even for their single UDP exchanges.
         var fullyRecorded: Set<Tag> = []
         var barriers: [Barrier] = []
-        /// The activity before the last sweep of each scope, if that sweep found nothing.
+        /// For each kind of sweep, the value of `activity` before its last run, if that run found no entry. The sweep is skipped
+        /// until the value changes.
         var emptyAt: [TrackerSweep: UInt64] = [:]
     }
 
-    /// One round of work under one view, with its effects.
+    /// One round of work on a snapshot of the view. Collects the state changes to replicate, and the tags of flows to invalidate.
     struct Batch: ~Copyable {
         let view: View
         let now: UInt64
-        /// A node that has just started may have no rows yet, or those of earlier connections. It can't judge reservations.
+        /// False while a node that has just started may have missing or outdated rows. Sweeps then leave reservations alone.
         let hasRows: Bool
         var simulator: Simulator
         var entries = NewLogEntries()
@@ -102,9 +105,9 @@ package final class ConnectionCollector: Sendable {
         var urgent: [PeerID] = []
         var halfOpen = 0
         var claims = 0
-        /// Whether a visit has reached the end of the table.
+        /// Whether a dump of the conntrack table has completed without an error.
         var hasReadTable = false
-        /// For ``publishClosed(sharedBy:_:)``.
+        /// Clients' entries of closed TCP connections, collected for ``publishClosed(sharedBy:_:)``.
         var closedEntries: [DatapathConnection] = []
         var hasFailoverPeers: [PortIndex: Bool] = [:]
     }
@@ -135,7 +138,8 @@ package final class ConnectionCollector: Sendable {
     var isIdle: Bool { view.withLock { $0.isIdle } }
     package var counters: BarrierCounters { counted.withLock { $0 } }
 
-    /// Closes the zones that must be restored. Call this before flows track by the scope.
+    /// Applies a new topology and tracking scope, and closes the zones that a barrier must restore. Call this before any flow
+    /// uses the new scope.
     package func follow(
         _ fabric: Fabric, _ scope: TrackingScope, _ replication: FlowReplication?, peers: [String: PeerID] = [:],
         now: UInt64
@@ -152,7 +156,7 @@ package final class ConnectionCollector: Sendable {
             return old
         }
         state.setLocalHost(.host(fabric.localHost))
-        // A port must not inherit the entries of its zone's last owner.
+        // A zone is passing to another port. Empty it now, so that the new port doesn't inherit the previous port's entries.
         if view.withLock({ $0.keys.count < keys.count }) { progress.withLock { _ in releaseDeparted(now: now) } }
         let gained = keys.filter { old.keys[$0.key] != $0.value || scope.hasRecords != old.scope.hasRecords }
         let unused = view.withLock { $0.unusedPorts }
@@ -171,10 +175,11 @@ package final class ConnectionCollector: Sendable {
             view.unusedPorts.subtract(keys.values)
             if !closed.isEmpty { view.trustsOwnRecords = isStart }
             view.closed.formUnion(closed.keys)
-            // Under the same lock as the end of a barrier, which must not open a zone that was closed again.
+            // Set the gate under the `view` lock, which a finishing barrier also takes, so that it can't open a zone that was
+            // just closed again.
             state.changeGates { $0.restoring = $0.restoring.union(closed.values).intersection(keys.values) }
         }
-        // A low quota must hold from the first packet on.
+        // Start counting the connections of tenants near a quota now, because a low quota must hold from the first packet on.
         let counted = tenantsNearQuotas().counted
         var isChanged = false
         state.changeGates { isChanged = exchange(&$0.counted, with: counted) != counted }
@@ -183,7 +188,7 @@ package final class ConnectionCollector: Sendable {
     }
 
     private static func unusedPorts(in fabric: Fabric, after old: View) -> Set<UInt32> {
-        // At a node's start, any port may have connections.
+        // At a node's start, any port may have connections, so none counts as unused.
         if old.fabric.topology.hosts.isEmpty { return [] }
         let ports = fabric.topology.ports.bound(to: fabric.localHost).values.joined().compactMap(fabric.port)
         return Set(
@@ -192,7 +197,8 @@ package final class ConnectionCollector: Sendable {
             })
     }
 
-    /// Notes that all flows follow the last topology, so that none commits in a zone that its port has left.
+    /// Notes that all flows reflect the latest topology. No flow commits in a zone that its port has left, so the next step may
+    /// empty those zones.
     package func settle() {
         view.withLock { $0.settledAt = 0 }
         wake()
@@ -228,7 +234,7 @@ package final class ConnectionCollector: Sendable {
         }
     }
 
-    /// Gives connections their records now.
+    /// Writes the records of this host's connections now, without waiting for a sweep.
     ///
     /// - Parameter isLast: whether the table may end with the node. DNS queries that wait for their reply then get records too.
     package func collectAll(isLast: Bool = false, now: UInt64) {
@@ -245,7 +251,7 @@ package final class ConnectionCollector: Sendable {
 
     /// Removes the entries of workloads that are gone.
     ///
-    /// - Parameter fabric: the last one that had these workloads.
+    /// - Parameter fabric: the last fabric that still had the removed workloads.
     package func end(_ endings: Set<Ending>, in fabric: Fabric, now: UInt64) {
         if endings.isEmpty { return }
         var before = view.withLock { $0 }
@@ -258,7 +264,8 @@ package final class ConnectionCollector: Sendable {
                     guard let port = before.port(entry.zone), entry.mayBeEnded(by: ended, addresses, at: port, fabric)
                     else { return }
                     guard entry.label.isClient else { return remove(entry, &batch) }
-                    // The stored record may be that of an earlier connection to another server, which the endings don't cover.
+                    // Prefer a record made from the entry's current path. The stored record may describe an earlier connection to
+                    // another server, which the endings don't cover.
                     var record = makeRecord(of: entry, at: port, nil, before)
                     if case .delivered(let path) = entry.route(from: port, &simulator) {
                         record = makeRecord(of: entry, at: port, path, before)
@@ -273,7 +280,8 @@ package final class ConnectionCollector: Sendable {
                     } else if record.path.rows(after: entry.tuple).contains(where: {
                         ended.ends($0.tuple, server: $0.server, in: $0.zone)
                     }) {
-                        // Rows and the server's entry can't tell which of two workloads with this address they serve.
+                        // The connection survives, but an ending also matches its rows and its server's entry, which can't tell
+                        // two workloads with one address apart. Publish its record, so that they can be rebuilt.
                         publish(entry, &batch)
                     }
                 }
@@ -283,7 +291,7 @@ package final class ConnectionCollector: Sendable {
 
     /// Visits entries, without sentinels.
     func visit(_ scope: TrackerSweep, _ batch: inout Batch, _ body: (DatapathConnection, inout Batch) -> Void) {
-        // Before the first topology, all entries would seem to be left over.
+        // Visit nothing while this host has no zones: before the first topology, all entries would look like leftovers.
         if batch.view.isIdle { return }
         DroppedErrors.attempt("new connections aren't replicated to other hosts") {
             try tracker.sweep(scope, now: batch.now) { if !Sentinel.matches($0) { body($0, &batch) } }
@@ -308,16 +316,18 @@ extension DatapathConnection {
         simulator.path(of: tuple, translated: translated, label, from: port)
     }
 
-    /// A quick test that spares most entries a simulation. For a server's entry, there is no better one.
+    /// Whether the endings may apply to this entry. This quick test spares most clients' entries a simulation, and is the only
+    /// test for a server's entry.
     ///
-    /// - Parameter addresses: those of the endings.
+    /// - Parameter addresses: the addresses of the endings.
     fileprivate func mayBeEnded(
         by endings: EndingSet, _ addresses: Set<IPAddress?>, at port: PortIndex, _ fabric: Fabric
     ) -> Bool {
         if endings.ends(tuple, server: translated.destination, in: fabric.device(of: port)) { return true }
         guard label.isClient else { return false }
         if [nil, tuple.source, translated.destination].contains(where: addresses.contains) { return true }
-        // Behind a floating IP, the server has another address.
+        // Behind a floating IP, the server's address differs from the entry's destination. Unless the server's port owns that
+        // destination, only a simulation can tell whether the entry has ended.
         guard let server = fabric.port(ofKey: label.peer) else { return !label.isReservation }
         return !fabric.owns(fabric.ports[Int(server.value)], translated.destination)
     }

@@ -7,7 +7,7 @@ import Simulation
 import Topology
 import Wire
 
-/// Requests whose tuple a connection of another owner may have at their server.
+/// Handles collisions: requests whose tuple may already belong to another connection at the server.
 extension PacketThread {
     /// Has the server's zone reserve the tuple of the last simulated datagram, if that begins a session in fragments.
     ///
@@ -15,7 +15,8 @@ extension PacketThread {
     func reserveFragmentsAtServer() -> Bool {
         guard simulator.isFragmentedDatagram, let row = simulator.verdict.pathRows.first else { return true }
         let begins = simulator.verdict.beginsConnection
-        // The session's first datagram may have been lost.
+        // Request the server's reservation again while the session is young and unanswered, because its first datagram may have
+        // been lost.
         let isYoung = state.life(of: row, now: now).map {
             !$0.isAnswered && now < $0.created + AgentLimits.youngSessionNanoseconds
         }
@@ -45,7 +46,8 @@ extension PacketThread {
         return tracker.add(DatapathConnection(zone: zone, tuple, translated: tuple, label, used: now), now: now)
     }
 
-    /// Does the task of the last simulated arrival. Returns false if the packet has been held or decided anew.
+    /// Performs the tracking task, such as resolving a collision, for the last simulated packet that came by tunnel or was looked
+    /// up in its receiver's zone. Returns false if the packet has been held or decided anew.
     func performArrivalTask(_ packet: borrowing UpcallPacket, _ thread: any DatapathThread) -> Bool {
         guard let collector, let task = simulator.verdict.tracking?.task else { return true }
         switch task {
@@ -87,7 +89,8 @@ extension PacketThread {
         return true
     }
 
-    /// Sends a returned request once more if it may have overtaken the record of its hand-over. Its TTL bounds the attempts.
+    /// Resends a request that the server's zone returned as a collision, if the request may have overtaken the record of its
+    /// hand-over. The request's TTL bounds the attempts.
     private func resendsAfterHandOver(_ request: FlowKey, to server: PortIndex) -> Bool {
         guard !request.isSYN, request.isTrackable, request.ipTTL > 16,
             let record = state.liveRecord(of: request.tuple.reversed, sentBy: epoch.fabric.trackingID(of: server)),
@@ -98,29 +101,31 @@ extension PacketThread {
         return true
     }
 
-    /// A request of this host that rows own, and that its server has returned.
+    /// A request that this host sent for a connection owned by rows, and that the server's zone returned as a collision.
     private struct ReturnedRequest {
         var client: PortIndex
-        /// As the client sent it.
+        /// The request as the client sent it, before NAT.
         var request: FlowKey
         var reservation: DatapathConnection?
         var life: ConnectionLife?
     }
 
-    /// Overwrites the verdict.
+    /// Finds the local client and the original tuple of a request that came back as a collision. Overwrites the simulator's
+    /// verdict.
     private func returnedRequest(_ key: FlowKey, from server: PortIndex) -> ReturnedRequest? {
         guard let (exit, request) = simulator.sender(of: key, to: server) else { return nil }
-        // Replies may leave by another uplink.
+        // Replies may leave by another uplink than the request came in by, so look for the entry at the exit's failover peers
+        // too.
         let client =
             ([exit] + epoch.fabric.failoverPeers(of: exit)).first { entry(of: request.tuple, at: $0) != nil } ?? exit
         guard epoch.fabric.ports[Int(client.value)].attachment == .local else { return nil }
-        // A verdict that waits for the client's MAC lists no rows.
+        // Read the verdict's translations rather than its path rows, which are empty while it waits for the client's MAC.
         let life = simulator.verdict.translations.first.flatMap { state.life(of: $0) }
         return ReturnedRequest(
             client: client, request: request, reservation: entry(of: request.tuple, at: client), life: life)
     }
 
-    /// Sends a returned SYN once more if its client has only reconnected by another edge.
+    /// Resends a SYN that the server's zone returned as a collision, if its client has only reconnected by another edge.
     private func resendsReconnect(_ syn: FlowKey, of reservation: DatapathConnection, to server: PortIndex) -> Bool {
         let key = epoch.fabric.ports[Int(server.value)].tunnelKey
         guard let collector,
@@ -130,7 +135,8 @@ extension PacketThread {
         return true
     }
 
-    /// Decides a returned request again, as its client sent it, and without the source port that it had.
+    /// Simulates a collided request again as its client sent it, with the colliding source port excluded, so that rows choose
+    /// another. Returns whether it did.
     private func reopensByRows(
         _ packet: borrowing UpcallPacket, _ returned: ReturnedRequest, _ thread: any DatapathThread
     )
@@ -143,7 +149,8 @@ extension PacketThread {
         if let label = reservation?.label {
             (request.etherSource, request.etherDestination) = (label.clientMAC, label.nextHopMAC)
         }
-        // Other hosts keep the rows of a session for longer than its record and its server's entry last.
+        // Answered rows alone don't prove that a session is established, so require its record too. Other hosts keep the rows for
+        // longer than the record and the server's entry last.
         let hasRecord = state.liveRecord(of: request.tuple, sentBy: epoch.fabric.trackingID(of: client)) != nil
         let isEstablished = life?.isAnswered == true && (hasRecord || zone == nil)
         guard life != nil || reservation != nil,

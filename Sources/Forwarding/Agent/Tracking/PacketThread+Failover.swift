@@ -8,8 +8,8 @@ import Simulation
 import Topology
 import Wire
 
-/// Connections whose client has moved to another port. Rows serve any port, so the entry at the old port hands its connection to
-/// them. If that entry's host doesn't, the new port's host makes the rows from the record.
+/// Connections whose client has moved to another virtual port. Rows work at any port, so the entry at the old port hands its
+/// connection over to rows. If the old port's host doesn't answer, the new port's host makes the rows from the record.
 extension PacketThread {
     /// Returns a ruling if the last simulated packet must wait for the old port's host. The verdict then has the query.
     func consultFormerOwner(_ packet: borrowing UpcallPacket, at port: PortIndex, _ attempt: Attempt) -> Ruling? {
@@ -49,8 +49,8 @@ extension PacketThread {
         return state.canReach(host) && !state.isStopped(host) ? .onRunningHost : .unreachable
     }
 
-    /// Has the node ask for a successor if the last simulated request has just moved to an edge, and matches outdated rows. A flow for
-    /// many connections may have opened that successor at another edge.
+    /// Adds a query to the verdict if the last simulated request has just moved to this edge, and its rows may be outdated. A
+    /// flow at another edge may have opened a successor without an upcall. Returns whether a query was added.
     func doubtRowsAtNewEdge(_ key: FlowKey, at port: PortIndex) -> Bool {
         guard !key.isSYN, key.trackingPass?.kind == .sent, let use = simulator.verdict.translations.first,
             !use.isNew, !use.isReturn, use.keepsSource, epoch.fabric.ports[Int(port.value)].isRouter
@@ -63,7 +63,8 @@ extension PacketThread {
             owned.map {
                 $0.opened > state.translationRow(ofReply: use.reply, zone: use.zone, now: now)?.stamp.milliseconds ?? 0
             } ?? false
-        // The rows of a hand-over may overtake its record, which the server's zone needs to accept the request.
+        // Also query if a hand-over's rows have arrived before its record, because the server's zone needs that record to accept
+        // the request.
         let awaitsRecord = key.trackingMatch == nil && owned?.rows.first.flatMap { state.life(of: $0, now: now) } != nil
         guard isEnding || hasSuccessor || awaitsRecord else { return false }
         for use in simulator.verdict.translations { simulator.noteMissing(.translation(use.original, zone: use.zone)) }
@@ -77,7 +78,8 @@ extension PacketThread {
         if case let record = fabric.ports[Int(port.value)], !record.isRouter {
             let bridge = fabric.device(of: port)
             let vlan = fabric.bridges[Int(record.device)].isVLANAware ? record.vlan : 0
-            // The bridge may learn of the move only by this packet.
+            // Consider the MAC's current port as well as its former port, because this packet may be the bridge's first sign of
+            // the move.
             let known = [
                 state.port(of: key.etherSource, vlan: vlan, bridge: bridge),
                 state.clientMoves.formerPort(of: .mac(key.etherSource, vlan: vlan, bridge: bridge)),
@@ -105,14 +107,15 @@ extension PacketThread {
     private func movedConnection(of key: FlowKey, at port: PortIndex) -> StoredRecord? {
         guard epoch.tracking.hasRecords, !key.isSYN else { return nil }
         if epoch.fabric.ports[Int(port.value)].isOutside, !epoch.fabric.isExternal(key.tuple, at: port) { return nil }
-        // A reply whose edge's host has failed.
+        // Case: a reply to a connection that came in at an edge whose host is now unreachable.
         if let found = state.liveRecord(of: key.tuple, sentBy: epoch.fabric.trackingID(of: port)),
             found.value.hasNamedEdge, !isArrival(key), found.key.tuple != key.tuple,
             found.value.isOwnedByEntry, !state.canReach(found.value.host)
         {
             return found
         }
-        // A reply that could have passed unconfirmed, until its loan ended or the rules changed.
+        // Case: a reply that could have passed as an unconfirmed reply, but needs rows now that its loan has ended or the rules
+        // have changed.
         if !isArrival(key), case let device = epoch.fabric.device(of: port),
             let found = state.liveRecord(of: key.tuple, sentBy: device), found.value.server == device,
             found.value.isOwnedByEntry
@@ -129,7 +132,7 @@ extension PacketThread {
             guard let found, found.value.isOwnedByEntry, found.key.owner != epoch.fabric.trackingID(of: port) else {
                 continue
             }
-            // Replies arrive without the entry's NAT.
+            // A reply that arrives for the client hasn't passed the client's entry yet, so compare it with the translated tuple.
             if isArrival(key) ? found.value.translated == key.tuple.reversed : found.key.tuple == key.tuple {
                 return found
             }

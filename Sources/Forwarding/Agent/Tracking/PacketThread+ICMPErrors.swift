@@ -10,11 +10,12 @@ import Wire
 
 /// ICMP errors about connections that entries own. An error is simulated with the rows that its connection's record lists.
 extension PacketThread {
-    /// Simulates the last simulated error again if other rows suit it better, and rules on it.
+    /// Decides whether the last simulated ICMP error must wait for a query. First simulates the error again if other rows fit the
+    /// connection that it quotes better.
     func ruleOnError(_ packet: borrowing UpcallPacket, about query: EntryQuery, at port: PortIndex, _ attempt: Attempt)
         -> Ruling
     {
-        // A client whose connection has ended here may have opened the same tuple at another edge.
+        // Ignore a client's entry that has ended, because the client may have opened the same tuple at another edge.
         let label = entry(of: query.tuple, at: port).flatMap { $0.label.isClient && $0.phase.hasEnded ? nil : $0.label }
         let isEdge = epoch.fabric.isNamedEdge(port, hasNAT: false)
         var quoted = Situation.QuotedConnection(entry: label.map(Situation.Entry.init))
@@ -26,7 +27,8 @@ extension PacketThread {
                 simulate(packet, at: port, borrowing: owned.rows)
             }
         case .serverReservation where simulator.verdict.hasBorrowedRows:
-            // Rows carry this server's replies. The record may be that of an earlier connection, whose end no sweep has seen.
+            // Rows carry this server's replies, so try without borrowed rows first. The record may describe an earlier
+            // connection, whose end no sweep has seen.
             simulate(packet, at: port, borrowing: [])
             if !simulator.verdict.missed.isEmpty || simulator.verdict.outputs.isEmpty { simulate(packet, at: port) }
         case .server:
@@ -40,20 +42,22 @@ extension PacketThread {
 
     private var passesWithoutNAT: Bool { simulator.verdict.edit == nil && !simulator.verdict.outputs.isEmpty }
 
-    /// Compares the records of a server's tuple with its entry. Borrows the rows of the second one if only that fits.
+    /// Checks whether the record of the quoted connection names the same claimant as the server's entry. If only a rival record
+    /// does, simulates the ICMP error again with the rival's rows.
     private func matchRecord(
         of packet: borrowing UpcallPacket, _ query: EntryQuery, _ label: TrackingLabel, at port: PortIndex
     ) -> Situation.QuotedConnection.Match {
         guard let stored = state.liveRecord(of: query.tuple, sentBy: query.sender), case let record = stored.value
         else { return .noRecord }
-        // Without NAT, the record of an earlier edge is as good.
+        // Without NAT, accept a record from an edge that the client used earlier, although the server's entry names another edge.
         let isPlain = record.hasNamedEdge && label.edge != nil && passesWithoutNAT
-        // Unlike the reservation of a request that has collided, that of a hand-over is always answered.
-        // If its rows no longer translate, the record has outlived its connection.
+        // Accept the record of a hand-over. Its reservation is always answered, unlike that of a request that has collided. But
+        // if the record has NAT and the rows no longer translate, the record has outlived its connection.
         let isHandedOver =
             record.label.isReservation && record.phase != .unanswered
             && (record.delivered == stored.key.tuple || simulator.verdict.edit != nil)
-        // An owner that has missed its connection's end keeps the record alive.
+        // Look for a rival record with the entry's claimant: an owner that has missed its connection's end keeps an outdated
+        // record alive.
         let rival = state.rivalRecord(of: query.tuple, sentBy: query.sender).flatMap {
             $0.value.claimant == label.claimant ? $0 : nil
         }

@@ -30,11 +30,12 @@ extension PacketThread {
         var ruling = simulator.verdict.missed.isEmpty ? nil : consultFormerOwner(packet, at: port, attempt)
         if ruling == nil {
             guard consultTracker(packet, at: port, attempt, thread) else { return nil }
-            // An ended connection has no record, so one that moves is a later one with the same tuple.
+            // Check for an ended local entry only after the former port. An ended connection has no record, so a connection that
+            // moves here is a later one with the same tuple.
             if !simulator.verdict.missed.isEmpty { refuseIfEnded(packet, at: port, thread) }
             ruling = consultOwner(packet, at: port, attempt, isDoubted: hasDoubtfulRows)
         }
-        // Simulations in between have dropped the queries of the first doubt.
+        // Call `doubtKnownRows` again, because the simulations since its first call have dropped its queries from the verdict.
         let doubt = doubtNewTranslations(at: port) ?? (hasDoubtfulRows ? doubtKnownRows(packet.key, at: port) : nil)
         if let ruling, ruling.waits { return ruling }
         return situation(of: packet.key).ruleBeforeLearning(doubt: doubt)
@@ -44,8 +45,8 @@ extension PacketThread {
         doubtEndingRows(key) ? .rowsEnding : doubtRowsAtNewEdge(key, at: port) ? .rowsOutdated : nil
     }
 
-    /// Has the node ask for newer rows if the last simulated packet is a SYN-ACK, and its rows have seen a FIN or a reset.
-    /// Returns whether it should.
+    /// Adds a query for newer rows to the verdict if the last simulated packet is a SYN-ACK, and its rows have seen a FIN or a
+    /// reset. Returns whether a query was added.
     private func doubtEndingRows(_ key: FlowKey) -> Bool {
         guard key.ipProtocol == IPProtocol.tcp, key.tcpFlags & 0x12 == 0x12 else { return false }
         func isEnding(_ life: ConnectionLife?) -> Bool { life?.phase == .closing || life?.phase == .closed }
@@ -60,10 +61,11 @@ extension PacketThread {
         return !doubted.isEmpty
     }
 
-    /// Has the node ask whether other hosts know a connection with the replies of a new one. Returns why it should.
+    /// Adds a query to the verdict: does another host know a connection with the same reply tuple as this new translation?
+    /// Returns the reason for the query, or `nil` if none is needed.
     ///
-    /// A node that has just started lacks rows. And a server's zone can't tell two reservations apart, so it misses a client that
-    /// uses one source port at two hosts' published ports.
+    /// The query is needed in two cases. A node that has just started lacks rows. And a server's zone can't tell two reservations
+    /// apart, so it misses the collision if a client uses one source port at two hosts' published ports.
     private func doubtNewTranslations(at port: PortIndex) -> Ruling.Reason? {
         guard let new = simulator.verdict.translations.first(where: { $0.isNew && $0.keepsSource }) else { return nil }
         let isPublished =
@@ -77,8 +79,8 @@ extension PacketThread {
         return isCaughtUp ? .mayCollide : .nodeStarting
     }
 
-    /// Whether the last simulated packet needs state that another host may have, while that restarts or stalls. Its sender
-    /// repeats it.
+    /// Whether to drop the last simulated packet, because it needs state that may be missing while a host restarts or stalls. The
+    /// sender will retransmit the packet.
     func comesTooEarly(_ key: FlowKey, at port: PortIndex) -> Bool {
         guard let replication = epoch.replication else { return false }
         return situation(of: key).ruleBeforeForwarding(natEvidence(of: key, at: port)).action == .drop
@@ -114,12 +116,14 @@ extension PacketThread {
         let ofError = Simulator.tupleOfErrorSender(
             SimulatedPacket(key: key, layout: packet.layout, bytes: bytes.bytes, length: packet.length))
         guard ofError != nil || key.ipProtocol == IPProtocol.tcp || key.ipProtocol == IPProtocol.udp else { return nil }
-        // A lookup can't carry fragments, nor a reply whose server's entry has met an obstacle.
-        // A server's reservation without rows may have outlived its session, whose successor has an entry.
+        // Ask for a hand-over if an entry can't carry the packet: a fragment, or a reply whose server's entry has met an
+        // obstacle. Also ask for a UDP reply that matches a server's reservation without rows. That reservation may have outlived
+        // its session, whose successor has an entry.
         let isEntrysReply = key.trackingMatch.map {
             !$0.label.isReservation || $0.isReply && key.ipProtocol == IPProtocol.udp && lacksState
         }
-        // Nor can it carry a reply that has no entry where it comes in, and that rules don't let pass unconfirmed.
+        // A reply also needs a hand-over if it has no entry where it comes in, and the rules don't let it pass as an unconfirmed
+        // reply.
         let mayBeAsymmetric =
             key.trackingMatch == nil
             && (epoch.fabric.isNamedEdge(port, hasNAT: false)
@@ -138,7 +142,8 @@ extension PacketThread {
         -> Ruling?
     {
         let isStateful = simulator.verdict.readsRows || simulator.verdict.hasBorrowedRows
-        // The verdict doesn't list the rows that an ICMP error has matched.
+        // Let uncacheable verdicts through too: they may be for an ICMP error, and a verdict doesn't list the rows that an error
+        // has matched.
         guard simulator.verdict.tracking?.role == nil, isStateful || !simulator.verdict.isCacheable,
             var query = entryQuery(for: packet, at: port)
         else { return nil }
@@ -168,7 +173,8 @@ extension PacketThread {
             known.hasLocalEntry = query.handsOver && entry(of: query.tuple, at: port) != nil
             ruling = simulator.situation(of: packet.key).ruleOnRecord(known)
             if ruling.reason == .ownedElsewhere {
-                // The packet may have matched the rows of another connection, which these will replace.
+                // Query for all of the record's rows, even those that seem present. The packet may have matched another
+                // connection's rows, which the record's rows will replace.
                 for row in rows.map(MissedState.init) where !simulator.verdict.missed.contains(row) {
                     simulator.noteMissing(row)
                 }
@@ -182,7 +188,7 @@ extension PacketThread {
 
     /// The zones in which other hosts should look for the owner's entry. Overwrites the verdict.
     private func hints(for query: EntryQuery, about key: FlowKey, at port: PortIndex) -> [EntryQuery.Hint] {
-        // ECMP hashes an error differently than its connection, so it may come in by any uplink.
+        // ECMP hashes an ICMP error differently than its connection, so at a router port, look in the other uplinks' zones too.
         let mayChangePort = !query.isForError || epoch.fabric.ports[Int(port.value)].isRouter
         let formerPorts = mayChangePort ? formerPorts(of: key, at: port) : []
         let label = key.isTrackable ? key.trackingMatch?.label : entry(of: query.tuple, at: port)?.label

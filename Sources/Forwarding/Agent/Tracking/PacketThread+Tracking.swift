@@ -25,7 +25,7 @@ struct BusyWatch {
 /// The packet threads' part in connections that the datapath tracks.
 extension PacketThread {
     func isBusy(_ port: PortIndex, _ key: FlowKey) -> Bool {
-        // The members of a large pool are busy only together.
+        // Count replies for all servers together, because no single member of a large pool would reach the busy threshold.
         if key.trackingMatch?.isReply == true { return busyServers.isBusy(now: now) }
         return budgets.trackedUpcalls[port]?.isBusy(now: now) == true
     }
@@ -40,13 +40,15 @@ extension PacketThread {
         if case .awaitRestore(let closed)? = simulator.verdict.tracking?.task {
             return !holdsForRestore(packet, of: closed)
         }
-        // The datagram before a fragmented one may have an entry that isn't committed yet.
+        // Wait for pending commits at a first fragment: the session's previous datagram may have an entry that isn't committed
+        // yet.
         if key.ipFragment == FragmentKind.first {
             thread.synchronize()
             if let zone = epoch.tracking.zones[epoch.fabric.tag(port)], key.ipProtocol == IPProtocol.udp,
                 !isArrival(key)
             {
-                // The closed zone may be about to get this datagram's entry.
+                // Hold the datagram while a barrier restores the zone, because the barrier may be about to add its session's
+                // entry.
                 if simulator.verdict.beginsConnection, state.isRestoring(epoch.fabric.ports[Int(port.value)].tunnelKey),
                     holdsForRestore(packet, of: port)
                 {
@@ -64,7 +66,8 @@ extension PacketThread {
             return true
         }
         if ruling.action == .removeEntry || ruling.action == .handOverEntry {
-            // The pending commit of an earlier packet would turn the reservation back into an entry.
+            // Wait for pending commits first, or an earlier packet's commit would turn the reservation back into an ordinary
+            // entry.
             thread.synchronize()
             collector.release(key.tuple, in: pass.zone, keepingConnection: ruling.action == .handOverEntry, now: now)
             return !looksUpAgain(packet, pass, attempt, thread)
@@ -72,7 +75,8 @@ extension PacketThread {
         if let label = match?.label, label.isClient, pass.kind == .sent, label.nextHopMAC != key.etherDestination {
             collector.redirectReservation(of: key, in: pass.zone, now: now)
         }
-        // Such rows have a reservation, unless a flush has taken it, or the entry of a later connection.
+        // Existing translations that keep the source address should have matched a reservation, so check for a flush. The other
+        // possible cause is that a later connection's entry has replaced the reservation.
         if match == nil, simulator.verdict.translations.contains(where: { $0.keepsSource && !$0.isNew }) {
             collector.noticeFlush(now: now)
             if state.isRestoring(epoch.fabric.ports[Int(port.value)].tunnelKey) {
@@ -84,8 +88,9 @@ extension PacketThread {
             return !looksUpAgain(packet, pass, attempt, thread)
         }
         noteTrackedUpcall(role, key, at: port)
-        // Several first packets may wait for the node together, such as the A and AAAA queries of one socket. The first one's
-        // entry must not get another server, nor rows beside it.
+        // Several first packets may wait for the node together, such as the A and AAAA queries of one socket. So check for an
+        // entry that an earlier packet has committed: this packet must neither choose another server, nor create rows beside that
+        // entry.
         if simulator.verdict.fragmentSize > 0, match == nil, pass.kind == .sent {
             thread.synchronize()
             guard collector.tracker.find(key.tuple, in: pass.zone, now: now)?.label.isClient == true else {
@@ -117,7 +122,7 @@ extension PacketThread {
         }
     }
 
-    /// Whether the connection of a packet has an entry after all. The packet has matched none.
+    /// Tries to restore the entry or reservation for a packet that matched none. Returns whether to look the packet up again.
     private func restoresEntry(
         for key: FlowKey, _ pass: TrackingPass, at port: PortIndex, _ collector: ConnectionCollector
     )
@@ -159,7 +164,7 @@ extension PacketThread {
         return true
     }
 
-    /// Looks held packets up again. Those that find their zone still closed come back.
+    /// Looks held packets up again. A packet whose zone is still being restored causes another upcall, and is held again.
     ///
     /// - Parameter tags: the ports whose zones have changed.
     func releaseRestored(_ tags: Set<Tag>, _ thread: any DatapathThread) {
@@ -179,7 +184,7 @@ extension PacketThread {
 
     // MARK: - Connections that rows own
 
-    /// Reserves the tuples of the last simulated packet in its client's zone, if it needs that and lacks it.
+    /// Adds a reservation to the client's zone for the last simulated packet, if rows own its connection and it has none yet.
     ///
     /// - Returns: false if another connection has its source port. Simulate again.
     func reserveTuples(of key: FlowKey, at port: PortIndex) -> Bool {
@@ -211,10 +216,12 @@ extension PacketThread {
     func publishReservation(of key: FlowKey, at port: PortIndex) {
         if simulator.isPlainFragmentedRequest, let zone = epoch.tracking.zones[epoch.fabric.tag(port)] {
             collector?.redirectReservation(of: key, in: zone, now: now)
-            // A restore can derive the reservations of translations from their rows, but not those of other sessions.
+            // Publish a new reservation at once. A barrier can derive a reservation from translation rows, but a session without
+            // NAT needs its record.
             if reservedLabel != nil { collector?.publish(key.tuple, in: zone, now: now) }
         }
-        // A connection has moved here. Its server may be on this host, and can't wait for the last edge's record.
+        // A connection has moved to this edge, so publish its reservation at once. Its server may be on this host, and can't wait
+        // for the previous edge's record.
         if reservedLabel != nil, !key.isSYN, !simulator.verdict.beginsConnection, let pass = key.trackingPass,
             epoch.fabric.ports[Int(port.value)].isRouter
         {
@@ -222,7 +229,7 @@ extension PacketThread {
         }
     }
 
-    /// Whether the last simulated packet is translated differently than its connection was, by the zone's account.
+    /// Whether the last simulated packet's translation differs from the translation in its connection's reservation.
     func contradictsReservation(_ key: FlowKey) -> Bool {
         guard let zone = key.trackingPass?.zone, let (tuple, translated, _) = simulator.reservation,
             let entry = collector?.tracker.find(tuple, in: zone, now: now)

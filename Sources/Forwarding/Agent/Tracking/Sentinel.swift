@@ -7,10 +7,12 @@ struct Sentinel {
     var zone: UInt16
     /// The tunnel key of the zone's port.
     var port: UInt32
-    /// A zone from before ``TunnelKeys/recordsFormat`` lacks the reservations of servers.
+    /// Whether the zone was filled with records in use. A zone from before ``TunnelKeys/recordsFormat`` lacks the servers'
+    /// reservations, so its sentinel has another label and no longer counts after the upgrade.
     var hasRecords: Bool
 
-    /// Routers and security groups forward no packet from or to the unspecified address.
+    /// No real connection has this tuple, because routers and security groups forward no packet from or to the unspecified
+    /// address.
     private static let tuple = ConnectionTuple(
         source: IPAddress(IPv4Address(bits: 0)), destination: IPAddress(IPv4Address(bits: 0)), sourcePort: 1,
         destinationPort: 2, ipProtocol: IPProtocol.udp)
@@ -41,6 +43,6 @@ struct Sentinel {
         tracker.add(entry(now: now), now: now)
     }
 
-    /// Even a parked entry expires after some weeks.
+    /// Restarts the sentinel's timeout, because even a parked entry expires after some weeks.
     func renew(in tracker: any ConnectionTracker, now: UInt64) { tracker.park(entry(now: now), now: now) }
 }

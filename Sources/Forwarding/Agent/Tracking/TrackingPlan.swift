@@ -13,15 +13,16 @@ package struct TrackingPlan: Sendable {
     /// The zones of a datapath's table.
     package enum Zones {
         case noTable(missingModules: [String])
-        /// Only zone 0, which also has the connections of the host with these networks.
+        /// The kernel has only zone 0, which also holds the host's own connections. `hostNetworks` are the networks of the host's
+        /// addresses.
         case shared(hostNetworks: [Prefix])
         case many
     }
 
-    /// Conntrack zones from here on are used. Those of egress links are lower.
+    /// The lowest conntrack zone for ports. Egress links use lower zones.
     private static let firstZone: UInt16 = 0x8000
 
-    /// The plan before ``TunnelKeys/trackingFormat``.
+    /// A plan that tracks nothing, for clusters whose command format is older than ``TunnelKeys/trackingFormat``.
     package init() {}
 
     package init(
@@ -47,7 +48,7 @@ package struct TrackingPlan: Sendable {
         }
         let ports = bound.compactMap(fabric.port).filter(fabric.isTrackable).map { fabric.ports[Int($0.value)] }
             .filter { $0.attachment == .local }
-        // A contested zone goes to a port in a security group, then to the oldest.
+        // If several ports map to one zone, prefer a port in a security group, then the oldest port (the lowest tunnel key).
         for port in ports.sorted(by: {
             ($0.sentChain < 0 ? 1 : 0, $0.tunnelKey) < ($1.sentChain < 0 ? 1 : 0, $1.tunnelKey)
         }) {
@@ -62,7 +63,7 @@ package struct TrackingPlan: Sendable {
             }
             (scope.zones[port.tag], scope.ports[zone]) = (zone, port.tag)
         }
-        // Replies must not make a detour through an edge whose interface is gone.
+        // Also list local edges that have no zone, so that replies make no detour through an edge whose interface is gone.
         for edge in fabric.localPorts
         where scope.zones[fabric.tag(edge)] == nil && fabric.isNamedEdge(edge, hasNAT: false) {
             portsWithoutZone.insert(fabric.tag(edge))
