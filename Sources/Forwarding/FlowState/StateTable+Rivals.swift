@@ -52,6 +52,7 @@ extension StateTable {
     package func isReconnect(_ request: ConnectionTuple, to server: Tag, claimant: UInt32) -> Bool {
         let both = records(withSecondaryKey: Tag.entry(request.reversed, sentBy: server).bits)
         return both.count == 2 && both[0].key.tuple == both[1].key.tuple
+            && both[0].value.charged.tenant == both[1].value.charged.tenant
             && both.contains { $0.value.claimant == claimant && $0.value.phase == .synSent }
     }
 

@@ -93,6 +93,12 @@ import Wire
         #expect(table.takeContestedRecords().contains { $0.key == key })
     }
 
+    @Test func `another tenant's SYN is no reconnect`() throws {
+        let stranger = ConnectionOwner(tenant: Wire.Tag(bits: 40))
+        let syn = try publishRival { ($0.phase, $0.claimant, $0.charged) = (.synSent, 9, stranger) }
+        #expect(!table.isReconnect(delivered, to: syn.value.server, claimant: 9))
+    }
+
     @Test func `a record without an opening time supersedes none`() throws {
         let older = try publishRival { $0.opened = nil }
         #expect(older.opened > Self.opened)
