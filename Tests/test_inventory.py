@@ -43,6 +43,7 @@ WITHOUT_CASE_IN_CI = {
     "System/Guests/test_qemu_hosts.py": "boots Debian under emulation",
     "System/Upgrades/test_upgrade.py": "builds released versions",
     "System/Upgrades/test_upgrade_frontends.py": "builds released versions",
+    "System/Upgrades/test_upgrade_snat.py": "builds released versions",
 }
 
 

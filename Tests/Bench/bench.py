@@ -14,7 +14,8 @@ import argparse, asyncio, json, os, re, shutil, signal, statistics, subprocess, 
 import cluster as clusters
 import harness
 from connections import connections
-from gateways import throughput, uplinks
+from gateways import equal_routes, throughput, uplinks
+from snat import snat
 from conntrackd import Conntrackd
 from editing import editing
 from encrypted import encrypted
@@ -492,7 +493,7 @@ def guest(options, part, seconds):
     uml = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../System/Kernel/uml")
     command = [uml, "-t", str(seconds), sys.executable, os.path.abspath(__file__), options.selvage, options.tool, "--lane", "kernel",
                "--only", part, "--output", "/dev/null", "--seconds", str(options.seconds), "--runs", str(options.runs), "--before", options.before]
-    if part in ("kernel-balancing", "kernel-uplinks", "kernel-throughput", "kernel-kubernetes"):
+    if part in ("kernel-balancing", "kernel-snat", "kernel-ecmp", "kernel-uplinks", "kernel-throughput", "kernel-kubernetes"):
         command = ["timeout", str(seconds), os.path.join(os.path.dirname(uml), "../Guests/run.sh"), options.selvage, "bench", part, options.tool, options.before]
     process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, errors="replace")
     failures = len(harness.FAILURES)
@@ -531,7 +532,7 @@ PARTS = {"simulate": simulate, "state": state, "userspace": userspace, "hosts": 
          "reach": reach, "editing": editing, "kubernetes": kubernetes}
 KERNEL_PARTS = {"kernel": (kernel, 600), "kernel-hosts": (kernel_hosts, 600), "kernel-connections": (kernel_connections, 600),
                 "kernel-balancing": (kernel_balancing, 2400), "kernel-uplinks": (uplinks, 1200), "kernel-throughput": (throughput, 2400),
-                "kernel-kubernetes": (kernel_kubernetes, 2400)}
+                "kernel-snat": (snat, 2400), "kernel-ecmp": (equal_routes, 1200), "kernel-kubernetes": (kernel_kubernetes, 2400)}
 
 
 def main():

@@ -206,7 +206,7 @@ def loads(tool):
         "connections.vip.dns": exchanges(VIRTUAL, 53, "--udp"),
         # Last, because their entries and rows stay for three minutes.
         "connections.vip.udp": exchanges(VIRTUAL, 8400, "--udp"),
-        # UDP borrows no SNAT ports, so this is the slow path.
+        # UDP to such a port gets no lent block, so this is the slow path.
         "connections.snat.udp": exchanges(FAR, 8100, "--udp"),
     }
 

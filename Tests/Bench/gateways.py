@@ -8,13 +8,13 @@ import shutil
 from functools import partial
 from pathlib import Path
 
-from connections import CLIENT, SERVER, VIRTUAL, Firewall, LinuxRouting, start
+from connections import CLIENT, FAR, SERVER, VIRTUAL, Firewall, LinuxRouting, start
 from encrypted import WireGuard, configure
 from harness import inside, note, reaches, run, wait_for
 from hosts import UNDERLAY, Selvage
 from turns import compare, compare_streams
 
-FLOATING = "10.0.8.2"
+FLOATING, CLIENTS = "10.0.8.2", "10.3.0.0"
 
 
 class TwoUplinks:
@@ -68,26 +68,77 @@ tenants:
 """
 
 
+class ManyClients(TwoUplinks):
+    """The client has all addresses of a network, and reaches the servers at their own."""
+
+    def make_hosts(self):
+        super().make_hosts()
+        inside(self.machines[0], "sh", "-ec", f"""ip link set lo up; ip route add local {CLIENTS}/16 dev lo
+            ip route add 10.0.9.0/24 src {CLIENT} nexthop via 10.0.5.254 nexthop via 10.0.6.254""")
+
+
+class LinuxECMP(ManyClients, LinuxGateway):
+    def connect(self, tunnel):
+        super().connect(tunnel)
+        run("ip", "-n", self.hosts[0], "route", "add", f"{CLIENTS}/16", "nexthop", "via", "10.0.5.1", "nexthop", "via", "10.0.6.1")
+
+    def secure(self):
+        """It only routes, without conntrack."""
+
+
+class PlainECMP(ManyClients, Firewall):
+    MANIFEST = """
+tunnel: {tunnel}
+hosts: {{ n1: {{ address: 192.0.2.1 }}, n2: {{ address: 192.0.2.2 }} }}
+tenants:
+  t:
+    bridges:
+      far:
+        ports:
+          c: {{ host: n2, interface: p2, mac: "0e:00:00:00:09:02", address: 10.0.9.2/24 }}
+          d: {{ host: n2, interface: p3, mac: "0e:00:00:00:09:03", address: 10.0.9.3/24 }}
+    routers:
+      edge:
+        links: [{{ bridge: far, address: 10.0.9.254/24 }}]
+        ports:
+          up1: {{ host: n1, interface: pa, address: 10.0.5.254/24 }}
+          up2: {{ host: n1, interface: pa2, address: 10.0.6.254/24 }}
+        routes: [{{ to: default, via: 10.0.5.1 }}, {{ to: default, via: 10.0.6.1 }}]
+"""
+
+
 class OneMember(Firewall):
     """All streams of iperf3 must reach one server."""
     MANIFEST = Firewall.MANIFEST.replace("{{ address: 10.0.9.2 }}, ", "").replace("8200-8299", "5201").replace(VIRTUAL, FLOATING)
 
 
-def uplinks(options, work):
-    def exchanges(system, address, first_port, turn):
-        places = f"--from=/run/netns/{system.machines[0]}", *(f"--to=/run/netns/{server}" for server in system.members)
-        return int(run(options.tool, "exchanges", *places, "--destination", address, "--port", str(first_port + turn), "--seconds", "1"))
-
-    systems = [Gateway(work, options.selvage, "kernel", "selvage"), LinuxGateway(work, has_nat=True)]
+def start_gateways(options, work, ours, linux, target):
+    systems = [ours(work, options.selvage, "kernel", "selvage"), linux(work, has_nat=True)]
     if options.before:
-        systems.append(Gateway(work, options.before, "kernel", "before"))
+        systems.append(ours(work, options.before, "kernel", "before"))
     for system in systems:
         system.start()
         system.connect("vxlan")
         system.secure()
-        wait_for(partial(reaches, system.machines[0], FLOATING), 20, f"a path through {system.name}")
+        wait_for(partial(reaches, system.machines[0], target), 20, f"a path through {system.name}")
+    return systems
+
+
+def exchanges(tool, system, address, first_port, flags, turn):
+    places = f"--from=/run/netns/{system.machines[0]}", *(f"--to=/run/netns/{server}" for server in system.members)
+    return int(run(tool, "exchanges", *places, *flags, "--destination", address, "--port", str(first_port + turn), "--seconds", "1"))
+
+
+def uplinks(options, work):
+    systems = start_gateways(options, work, Gateway, LinuxGateway, FLOATING)
     for name, address, port in ("vip", VIRTUAL, 8200), ("floating", FLOATING, 8500):
-        compare(f"connections.uplinks.{name}", "1/s", {system.name: partial(exchanges, system, address, port) for system in systems})
+        compare(f"connections.uplinks.{name}", "1/s", {system.name: partial(exchanges, options.tool, system, address, port, ()) for system in systems})
+
+
+def equal_routes(options, work):
+    systems = start_gateways(options, work, PlainECMP, LinuxECMP, FAR)
+    flags = "--sources", CLIENTS
+    compare("connections.ecmp", "1/s", {system.name: partial(exchanges, options.tool, system, FAR, 8600, flags) for system in systems})
 
 
 def route_through_wireguard(linux):

@@ -88,12 +88,30 @@ package struct StateAnswer: Codable, Sendable {
     package var translationsRefused: UInt64? = 0
     /// Ports leased to the host for source translation.
     package var ports: [Ports]? = []
+    /// SNAT ports that are lent to workloads on any host. Limited in number.
+    package var lent: [LentPorts]? = []
     /// Table usage by tenant.
     package var tenants: [Tenant]? = []
     /// DHCP leases, sorted by bridge and address.
     package var leases: [Lease]? = []
     /// Multicast memberships, sorted by bridge and group.
     package var groups: [Group]? = []
+
+    /// A lent block or a loan.
+    package struct LentPorts: Codable, Sendable {
+        package var router: String
+        package var address: String
+        package var `protocol`: String
+        /// Such as `33280-33407`, or `34816-35838 even`.
+        package var ports: String
+        /// The workload's address.
+        package var client: String
+
+        package init(router: String, address: String, protocol: String, ports: String, client: String) {
+            (self.router, self.address, self.protocol) = (router, address, `protocol`)
+            (self.ports, self.client) = (ports, client)
+        }
+    }
 
     /// A port with a member of a multicast group.
     package struct Group: Codable, Sendable {

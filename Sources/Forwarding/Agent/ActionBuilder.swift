@@ -12,8 +12,10 @@ struct Decision {
     let sample: FlowKey
     let mask: FlowMask
     let actions: [Action]
+    /// The flow's actions if they commit with a lent block. A second flow then has ``actions``: see ``TrackingStep/attempt(zone:)``.
+    var attempt: [Action]?
 
-    var flow: Flow { Flow(key: sample, mask: mask, actions: actions) }
+    var flow: Flow { Flow(key: sample, mask: mask, actions: attempt ?? actions) }
 
     /// Actions for the packet itself. They lack the flow's length check: the simulator has already answered a packet that is too
     /// long and can't be fragmented.
@@ -39,7 +41,9 @@ struct ActionBuilder {
     }
 
     /// The actions and the final mask of a verdict. Outputs to ports that aren't present are left out.
-    static func actions(of verdict: borrowing Verdict, _ epoch: Epoch) -> (actions: [Action], mask: FlowMask) {
+    static func actions(of verdict: borrowing Verdict, _ epoch: Epoch, isMetered: Bool = true) -> (
+        actions: [Action], mask: FlowMask
+    ) {
         guard let first = verdict.headers.first, !verdict.outputs.isEmpty || !verdict.copies.isEmpty else {
             return (verdict.tracking?.atSender.map { [.track($0)] } ?? [], verdict.mask)
         }
@@ -47,8 +51,16 @@ struct ActionBuilder {
         if case .exterior(let port)? = epoch.ingress(first.key.inPort) {
             builder.priority = UnderlayQueues.priority(of: epoch.queue(of: port))
         }
+        var copies = verdict.copies[...]
+        if case .commit(let commit)? = verdict.tracking?.atSender, case .source = commit.nat {
+            // No action could restore the source port after the commit, so make the copies from before SNAT first.
+            while let copy = copies.first, verdict.headers[Int(copy.header)].key.ipSource == first.key.ipSource {
+                builder.add(copies.removeFirst(), verdict, epoch)
+            }
+            builder.rewrite(to: first)
+        }
         if let step = verdict.tracking?.atSender { builder.track(step) }
-        for copy in verdict.copies { builder.add(copy, verdict, epoch) }
+        for copy in copies { builder.add(copy, verdict, epoch) }
         for output in verdict.outputs {
             switch output.destination {
             case .local(let port):
@@ -74,12 +86,7 @@ struct ActionBuilder {
                 builder.actions.append(.output(tunnel.port))
             }
         }
-        // Meter what a machine sends on ingress, wherever it goes.
-        if case .exterior(let port)? = epoch.ingress(first.key.inPort), let meter = epoch.meter(of: port, .egress),
-            !builder.actions.isEmpty, first.key.trackingPass?.kind ?? .sent == .sent
-        {
-            builder.actions = [.metered(meter, builder.actions)]
-        }
+        if isMetered { builder.actions = metered(builder.actions, for: first.key, epoch) }
         // Flows can't match the length. Packets that are too long for a tunnel come up, and are answered with the MTU.
         if verdict.lengthLimit > 0, !builder.actions.isEmpty {
             let check = Action.checkLength(
@@ -90,17 +97,35 @@ struct ActionBuilder {
         return (builder.actions, builder.mask)
     }
 
+    /// Meters what a machine sends on ingress, wherever it goes.
+    static func metered(_ actions: [Action], for key: FlowKey, _ epoch: Epoch) -> [Action] {
+        guard case .exterior(let port)? = epoch.ingress(key.inPort), let meter = epoch.meter(of: port, .egress),
+            !actions.isEmpty, key.trackingPass?.kind ?? .sent == .sent
+        else { return actions }
+        return [.metered(meter, actions)]
+    }
+
     private mutating func track(_ step: TrackingStep) {
         actions.append(.track(step))
-        guard case .commit(let commit) = step, case .destination(let address, let port) = commit.nat else { return }
+        guard case .commit(let commit) = step else { return }
         var translated = current
-        if exchange(&translated.key.ipDestination, with: address) != address {
-            translated.written.includeDestination(prefix: address.family.width)
+        switch commit.nat {
+        case .none, .uniquePort: return
+        case .source(let address, let ports):
+            let blockMask = ~(ports.upperBound - ports.lowerBound)
+            translated.key.ipSource = address
+            translated.key.sourcePort = translated.key.sourcePort & ~blockMask | ports.lowerBound
+            translated.written.includeSource(prefix: address.family.width)
+            translated.written.bits.sourcePort |= blockMask
+        case .destination(let address, let port):
+            if exchange(&translated.key.ipDestination, with: address) != address {
+                translated.written.includeDestination(prefix: address.family.width)
+            }
+            if exchange(&translated.key.destinationPort, with: port) != port {
+                translated.written.include(.destinationPort)
+            }
         }
-        if exchange(&translated.key.destinationPort, with: port) != port {
-            translated.written.include(.destinationPort)
-        }
-        // The kernel skips NAT for an invalid packet, which must not arrive at a port that no rule has judged.
+        // The kernel skips NAT for an invalid packet, which must not go on with addresses or ports that no rule has judged.
         if original.trackingMatch == nil { rewrite(to: translated) } else { current = translated }
     }
 
@@ -236,4 +261,6 @@ package enum ActionCookies {
     package static let sampled: UInt64 = 3
     /// A copy for a capture, which the higher bits name.
     package static let captured: UInt64 = 4
+    /// A copy of a packet that opens a connection with a lent block.
+    package static let blockSample: UInt64 = 5
 }

@@ -39,18 +39,21 @@ extension Agent {
         }
     }
 
-    /// The windows of ports that busy clients could borrow, by pool. They count as requested from now on.
+    /// The demands for ports to lend to workloads, by pool. They count as requested from now on.
     @available(*, noasync)
-    package func takeWindowDemand() -> [(pool: String, windows: [UInt16])] {
-        let wanted = state.withPorts { $0.takeWantedWindows() }
+    package func takeBlockDemands() -> [(pool: String, demand: BlockDemand)] {
+        let wanted = state.withPorts { $0.takeBlockDemands() }
         if wanted.isEmpty { return [] }
         let (names, topology) = translatingRouters
-        return wanted.compactMap { key, windows in
+        return wanted.compactMap { key, demand in
             guard let router = names[key.zone].flatMap({ topology.routers[$0] }) else { return nil }
-            let ranges = Agent.ports(of: key.address, router)
-            return (
-                PortBlock.pool(key.address, of: router.path), windows.filter { PortLoan.spares(ranges, window: $0) }
-            )
+            // Other rules with this address also keep their lower halves for rows.
+            var demand = demand
+            for ports in Agent.ports(of: key.address, router) {
+                let (all, lendable) = (PortBlock.blocks(of: ports), LentBlock.lendable(of: ports))
+                demand.candidates.removeAll { all.contains($0) && !lendable.contains($0) }
+            }
+            return (PortBlock.pool(key.address, of: router.path), demand)
         }
     }
 
@@ -69,9 +72,11 @@ extension Agent {
         }
     }
 
-    /// Keeps windows for loans. Call this before requesting their blocks.
-    package func setAside(_ windows: [UInt16], of pool: String) {
-        if let key = Agent.key(of: pool) { state.withPorts { $0.setAside(windows, of: key) } }
+    /// Keeps blocks for lending. Call this before requesting them.
+    package func setAside(_ blocks: Range<UInt32>, of pool: String) {
+        if let key = Agent.key(of: pool) {
+            state.withPorts { $0.setAside(blocks, of: key, now: monotonicNanoseconds()) }
+        }
     }
 
     /// Sets the blocks that this host owns, by pool. It owns no others.
@@ -120,10 +125,13 @@ extension Agent {
         }
         let idle = state.withPorts { ports in
             ports.forgetExhausted(before: now &- min(now, AgentLimits.exhaustedNanoseconds))
-            return ports.takeIdle(
-                before: now &- min(now, AgentLimits.idlePortsNanoseconds), scarce: Set(scarce),
-                before: now &- min(now, AgentLimits.scarcePortsNanoseconds), isLent: state.isInLentWindow
-            ) { kept[$0] ?? 0 }
+            let unlent = ports.takeUnlent(
+                before: now &- min(now, AgentLimits.unlentPortsNanoseconds), now: now, isLent: state.isLent)
+            return unlent
+                + ports.takeIdle(
+                    before: now &- min(now, AgentLimits.idlePortsNanoseconds), scarce: Set(scarce),
+                    before: now &- min(now, AgentLimits.scarcePortsNanoseconds)
+                ) { kept[$0] ?? 0 }
         }
         return idle.compactMap { key, blocks in
             // The cluster itself takes back the blocks of a removed router.

@@ -72,6 +72,8 @@ package enum AgentLimits {
     package static let idlePortsNanoseconds: UInt64 = 300_000_000_000
     /// The same while all blocks of the address are taken.
     package static let scarcePortsNanoseconds: UInt64 = 10_000_000_000
+    /// The same for ports that were leased for lending. By then, all hosts have forgotten the block that they were lent in.
+    static let unlentPortsNanoseconds: UInt64 = 60_000_000_000
     /// Time before further blocks of an exhausted address are requested.
     package static let exhaustedNanoseconds: UInt64 = 5_000_000_000
     /// Addresses of one rule for which a host requests ports ahead of need.

@@ -16,7 +16,8 @@ struct StatefulFlow {
     var flags: UInt16 = 0
     /// The affinity that the connections which it opens keep alive.
     var affinity: BalanceChoice?
-    /// The loan that they keep alive.
+    /// The lent block or the loan that they keep alive.
+    var block: LentBlock?
     var loan: PortLoan?
 
     func hasNews(_ statistics: FlowStatistics) -> Bool {
@@ -71,9 +72,12 @@ extension PacketThread {
     func noteConnections(of id: FlowID) {
         var affinity: BalanceChoice?
         for case .balance(let choice) in simulator.verdict.learned where choice.seconds > 0 { affinity = choice }
+        let block = simulator.verdict.tracking?.block
         var loan: PortLoan?
         for case .loan(let used) in simulator.verdict.learned { loan = used }
-        if simulator.verdict.connections.isEmpty, simulator.verdict.translations.isEmpty, affinity == nil, loan == nil {
+        if simulator.verdict.connections.isEmpty, simulator.verdict.translations.isEmpty, affinity == nil, block == nil,
+            loan == nil
+        {
             if !stateful.isEmpty { stateful[id] = nil }
         } else {
             // Keep what was reported already: a re-evaluated flow keeps its counters.
@@ -82,7 +86,7 @@ extension PacketThread {
             stateful[id] = StatefulFlow(
                 uses: simulator.verdict.connections, translations: simulator.verdict.translations,
                 made: before?.made ?? clock(), reportedUse: before?.reportedUse ?? 0, flags: before?.flags ?? 0,
-                affinity: affinity, loan: loan)
+                affinity: affinity, block: block, loan: loan)
         }
     }
 
@@ -177,6 +181,9 @@ extension PacketThread {
         // Without the ACK that was reported earlier, a server's SYN-ACK would begin a connection in the opposite direction.
         let ofAnswers = flags & TCPFlags.syn == 0 ? flags : flags | statistics.tcpFlags & TCPFlags.ack
         if let choice = flow.affinity { _ = state.keepAffinity(choice, now: used, newEntries: &newEntries) }
+        if let block = flow.block, !state.keepBlock(block, used: used, newEntries: &newEntries) {
+            announce([block.borrowerTag])
+        }
         if let loan = flow.loan, !state.keepLoan(loan, used: used, newEntries: &newEntries) {
             announce([loan.borrowerTag])
         }

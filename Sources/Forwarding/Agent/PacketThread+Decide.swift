@@ -34,7 +34,10 @@ extension PacketThread {
     func decide(
         _ packet: borrowing UpcallPacket, at port: PortIndex, _ attempt: Attempt, _ thread: any DatapathThread
     ) -> Bool {
-        defer { if !simulator.takenPorts.isEmpty { simulator.takenPorts = [] } }
+        defer {
+            if !simulator.takenPorts.isEmpty { simulator.takenPorts = [] }
+            simulator.isBlockFull = false
+        }
         if let wait = simulateWithState(packet, at: port, attempt, thread) { return wait != .forState }
         learn(from: packet, at: port, thread)
         if let wait = holdUndeliverable(packet, at: port, attempt, thread) { return wait != .forState }
@@ -59,7 +62,7 @@ extension PacketThread {
         if !simulator.verdict.missed.isEmpty || simulator.verdict.lacksNextHop, receivesRows() {
             simulate(packet, at: port)
         }
-        if let request = simulator.wantedLoan { lendPorts(for: request, packet, at: port) }
+        if let request = simulator.blockRequest { provideBlock(for: request, packet, at: port, thread) }
         reservedLabel = nil
         guard let ruling = findOwner(of: packet, at: port, attempt, thread) else { return .forLookup }
         if ruling.waits {
@@ -212,7 +215,7 @@ extension PacketThread {
             if simulator.lastRuleSteps > AgentLimits.freeRuleSteps { chargeRuleSteps(at: port) }
             simulator.maxRuleSteps = SimulationLimits.ruleSteps
         }
-        simulator.wantedLoan = nil
+        simulator.blockRequest = nil
         simulator.isSenderBusy = packet.key.recirculationID != 0 && isBusy(port, packet.key)
         let bytes = UnsafeRawBufferPointer(packet.bytes)
         let simulated = SimulatedPacket(

@@ -66,7 +66,7 @@ extension PacketThread {
                     return !isThere
                 }
                 if isThere { _ = state.learn(learned, now: now, newEntries: &newEntries) }
-            case .connection, .translation, .fragment, .lease, .member, .balance, .loan: break
+            case .connection, .translation, .fragment, .lease, .member, .balance, .block, .loan: break
             case .neighbor(let address, _, let port):
                 var isUsed = tagsOfFragments.remove(learned.tag) != nil
                 flows.visit(with: [learned.tag]) { _ in

@@ -216,7 +216,9 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
         if packet.cookie & 0xff == ActionCookies.captured { return captures.note(packet) }
         now = clock()
         switch epoch.ingress(packet.key.inPort) {
-        case .exterior where isArrival(packet.key): receive(packet, .first, thread)
+        case .exterior(let port) where packet.cookie == ActionCookies.blockSample: checkSample(packet, at: port)
+        case .exterior(let port) where isArrival(packet.key):
+            if !handleAttempt(packet, at: port, thread) { receive(packet, .first, thread) }
         case .exterior(let port):
             if let mac = epoch.fabric.newMAC(in: packet.key, at: port) {
                 epoch.machines?.note(mac, at: epoch.fabric.path(port), now: now)
@@ -281,7 +283,15 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
     /// The verdict of the last simulation, which was that of `key`, in terms of the datapath.
     func decision(for key: FlowKey) -> Decision {
         let (actions, mask) = ActionBuilder.actions(of: simulator.verdict, epoch)
-        return Decision(sample: key, mask: mask, actions: actions)
+        var decision = Decision(sample: key, mask: mask, actions: actions)
+        if let block = simulator.verdict.tracking?.block, let pass = key.trackingPass, pass.kind == .sent {
+            let sample = block.samplingInterval.map {
+                [Action.sampled(oneOf: $0, [.userspace(cookie: ActionCookies.blockSample)])]
+            }
+            decision.attempt = ActionBuilder.metered(
+                (sample ?? []) + [.track(.attempt(zone: pass.zone))], for: key, epoch)
+        }
+        return decision
     }
 
     /// Installs the flow of the last simulation, if there is room.
@@ -293,6 +303,12 @@ package final class PacketThread: UpcallHandler, @unchecked Sendable {  // other
             counters.tableFull &+= 1
             if flows.count >= AgentLimits.flowsPerThread / 2 { noteFlowShortage(at: decision.sample.inPort) }
             return
+        }
+        if decision.attempt != nil, let zone = decision.sample.trackingPass?.zone {
+            var sample = decision.sample
+            sample.recirculationID = TrackingPass(.commit, zone: zone).id
+            let actions = ActionBuilder.actions(of: simulator.verdict, epoch, isMetered: false).actions
+            install(Decision(sample: sample, mask: decision.mask, actions: actions), thread)
         }
         var flow = decision.flow
         if !stateful.isEmpty { _ = removeIfSuperseded(flow.id, thread) }

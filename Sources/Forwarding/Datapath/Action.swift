@@ -29,7 +29,8 @@ public enum Action: Sendable, Equatable {
     /// Runs the nested actions for one packet in this many, chosen at random, then continues with the next action. What
     /// ``metered(_:_:)`` allows may be nested, and ``userspace(cookie:)``.
     case sampled(oneOf: UInt32, [Action])
-    /// Passes a packet that ``FlowKey/isTrackable`` through the ``Datapath/tracker``. A lookup must be the last action.
+    /// Passes a packet that ``FlowKey/isTrackable`` through the ``Datapath/tracker``. Only a commit may be followed
+    /// by other actions.
     case track(TrackingStep)
     /// Continues with one of two lists, by the packet's layer 3 length in bytes. If the packet is still to be segmented, the length
     /// of its segments counts. Must be the last action.

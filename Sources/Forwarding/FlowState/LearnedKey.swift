@@ -73,7 +73,7 @@ extension LearnedKey {
         case .group: .groups
         case .route: .routes
         case .entry: .records
-        case .loan: .loans
+        case .loan, .block: .loans
         }
     }
     static func validity(_ value: Value) -> UInt64? { nil }

@@ -10,13 +10,15 @@ struct LoanKey: LearnedKey {
     static var kind: RowKind { .loan }
     static var limits: LearnedLimits { (StateLimits.loans, StateLimits.loansPerRouter) }
     static func lifetime(_ value: PortLoan) -> UInt64 { StateLimits.loanLifetimeNanoseconds }
-    static func rank(_ value: PortLoan, _ stamp: RowStamp) -> UInt64? { 0 }
-    static func digest(_ value: PortLoan) -> UInt64 { value.borrowerTag.bits }
+    /// Must stay as version 0.6.0 computes it, or the hosts' tables would seem to differ.
+    static func digest(_ value: PortLoan) -> UInt64 {
+        let hash = mix(value.client.high ^ 0xb022_0000_0000_0053, value.client.low ^ 0x9e37_79b9_7f4a_7c15)
+        return mix(hash ^ UInt64(value.clientPorts), value.rule)
+    }
     var digestKey: UInt64 { tag.bits }
     var family: AddressFamily { group.address.family }
     var tag: Tag { group.tag }
     func tags(_ value: PortLoan) -> [Tag] { [tag, value.borrowerTag] }
-    func secondaryKeys(_ value: PortLoan) -> [UInt64] { [value.borrowerTag.bits] }
     var list: UInt64? { Self.list(group.address, port: group.ports) }
     func port(_ value: PortLoan) -> Tag { group.router }
 
@@ -47,86 +49,44 @@ extension LoanKey {
     }
 }
 
-/// Counts the loans and the records that use each group of ports. A record keeps its port from its loan's end until rows have it.
-/// The tables of both bound its size. Its lock is taken last.
-final class LentPorts: Sendable {
-    private let users = Mutex<[PortLoan.Group: Int]>([:])
-    /// Makes the check and the beginning of a loan one step. It is taken before the tables' locks.
-    let lending = Mutex(())
-
-    func noteLoan(_ key: LoanKey, from old: PortLoan?, to new: PortLoan?) {
-        change(key.group, by: (new == nil ? 0 : 1) - (old == nil ? 0 : 1))
-    }
-
-    func change(_ key: EntryKey, _ record: EntryRecord?, by change: Int) {
-        if let group = record?.lentGroup(key) { self.change(group, by: change) }
-    }
-
-    private func change(_ group: PortLoan.Group, by change: Int) { users.withLock { $0.add(change, to: group) } }
-
-    func contains(_ group: PortLoan.Group) -> Bool { users.withLock { $0[group] != nil } }
-
-    /// Whether either group of a window is in use.
-    func containsWindow(of group: PortLoan.Group) -> Bool {
-        var other = group
-        other.ports ^= 1
-        return users.withLock { !$0.isEmpty && ($0[group] != nil || $0[other] != nil) }
-    }
-}
-
 extension StateTable {
     package func loan(of group: PortLoan.Group) -> PortLoan? { loans[LoanKey(group: group)] }
 
-    package func loan(for request: SourceRequest) -> PortLoan? {
-        loans.entry(secondaryKey: request.borrowerTag.bits).flatMap { isScarce($0.value) ? nil : $0.value }
+    package func openLoans(for request: SourceRequest) -> [PortLoan] {
+        lentPorts.loans(of: request.borrowerTag).filter {
+            isOpen($0) && !request.hasRedirectedPort(in: $0.group.portBlocks)
+        }
     }
 
-    /// Whether the connection of a record has a lent port, and its loan has ended.
-    package func hasLostLoan(_ key: EntryKey, _ record: EntryRecord) -> Bool {
-        record.lentGroup(key).map { loan(of: $0)?.client != key.tuple.source } == true
+    private func isOpen(_ loan: PortLoan) -> Bool {
+        !isScarce(.init(zone: loan.group.router, address: loan.group.address))
     }
 
-    /// Loans open no connections, and so run out, while other hosts find no free ports of their address.
-    private func isScarce(_ loan: PortLoan) -> Bool {
-        let pool = TranslationPorts.Key(zone: loan.group.router, address: loan.group.address)
-        return translations.state.withLock { $0.table.ports[pool]?.isScarce == true }
-    }
-
-    package func isLent(_ port: UInt16, of address: IPAddress) -> Bool {
-        !loans.keys(of: LoanKey.list(address, port: port)).isEmpty
-    }
-
-    /// A loan that this host could give. It begins when it is learned.
-    package func proposeLoan(for request: SourceRequest) -> PortLoan? { translations.proposeLoan(for: request) }
-
-    /// Whether loans or their connections use a port's window.
-    package func isInLentWindow(_ port: UInt16, of pool: TranslationPorts.Key) -> Bool {
-        lentPorts.containsWindow(of: PortLoan.Group(router: pool.zone, address: pool.address, port: port))
-    }
-
-    /// Begins or prolongs a loan.
-    func learn(_ loan: PortLoan, _ now: UInt64, _ newEntries: inout NewLogEntries) -> LearnOutcome {
+    /// Gives a client a loan for the source port of a connection. Returns it unless nothing has changed.
+    package func lendGroup(for request: SourceRequest, now: UInt64, newEntries: inout NewLogEntries) -> PortLoan? {
         lentPorts.lending.withLock { _ in
-            let isNew = self.loan(of: loan.group) != loan
-            if isNew, lentPorts.contains(loan.group) || loans.entry(secondaryKey: loan.borrowerTag.bits) != nil {
-                return .refused
-            }
-            return loans.learn(LoanKey(group: loan.group), loan, now: now, &newEntries)
+            guard !openLoans(for: request).contains(where: { $0.covers(request.tuple.sourcePort) }),
+                let group = translations.lend({ $0.takeGroup(for: request, now: now, isLent: lentPorts.contains) }),
+                case let loan = PortLoan(group, for: request),
+                loans.learn(LoanKey(group: group), loan, now: now, &newEntries) == .news
+            else { return nil }
+            return loan
         }
     }
 
-    /// Notes that a flow has opened connections with a loan. Returns false if it must not open more.
+    /// Notes that connections were opened with a loan. Returns false if it must not take more.
     package func keepLoan(_ loan: PortLoan, used: UInt64, newEntries: inout NewLogEntries) -> Bool {
-        self.loan(of: loan.group) == loan && learn(loan, used, &newEntries) != .refused && !isScarce(loan)
+        guard self.loan(of: loan.group) == loan else { return false }
+        _ = loans.learn(LoanKey(group: loan.group), loan, now: used, &newEntries)
+        return isOpen(loan)
     }
-}
 
-extension EntryRecord {
-    fileprivate func lentGroup(_ key: EntryKey) -> PortLoan.Group? {
-        guard isOwnedByEntry, label.hasLentPort else { return nil }
-        for case .translation(let use) in path.rows(after: key.tuple) {
-            return PortLoan.Group(router: use.zone, address: use.reply.destination, port: use.reply.destinationPort)
+    /// Whether the connection of a record has the port of a loan that has ended.
+    package func hasLostLoan(_ record: StoredRecord) -> Bool {
+        guard TrackingLabel.isLoan(target: record.value.label.target), let use = record.value.lentUse(record.key) else {
+            return false
         }
-        return nil
+        let group = PortLoan.Group(router: use.zone, address: use.reply.destination, port: use.reply.destinationPort)
+        return loan(of: group)?.client != record.key.tuple.source
     }
 }

@@ -26,8 +26,10 @@ package enum RowKind: UInt8, Sendable, CaseIterable {
     case route = 9
     /// Copies of conntrack entries (``EntryRecord``), from ``TunnelKeys/recordsFormat`` on.
     case entry = 10
-    /// SNAT ports that busy clients have borrowed (``LoanKey``), from the same format on.
+    /// Loans of SNAT ports (``LoanKey``), from the same format on.
     case loan = 11
+    /// Lent blocks of SNAT ports (``BlockKey``), from command format 16 on.
+    case block = 12
 }
 
 /// A row's table and its place there. The replication log stores it as `bits`.

@@ -65,10 +65,14 @@ package enum StateLimits {
     static let comparedUnansweredRows = 2048
     /// Known translated connections.
     package static let translations = 524_288
-    /// Groups of SNAT ports that busy clients have borrowed. An address has up to 62.
+    /// Lent blocks of SNAT ports, and loans. An address has up to 252 blocks.
     package static let loans = 65_536
     package static let loansPerRouter = 4096
-    /// Lifetime of such a loan after its last new connection. It exceeds a server's TIME-WAIT.
+    /// Lifetime of a block after its last new connection. It outlasts a single UDP exchange, which has no record.
+    package static let blockLifetimeNanoseconds: UInt64 = 240_000_000_000
+    /// Time for which the node decides each new connection of a block that it has found full.
+    package static let crowdedBlockNanoseconds: UInt64 = 5_000_000_000
+    /// Lifetime of a loan after its last new connection. It exceeds a server's TIME-WAIT.
     package static let loanLifetimeNanoseconds: UInt64 = 180_000_000_000
     /// The latest packets whose fragments can be translated.
     package static let fragments = 16_384

@@ -30,7 +30,7 @@ extension StateTable {
             return affinities.shortage(
                 for: AffinityKey(client: choice.client, pool: choice.pool),
                 .init(member: choice.member, seconds: choice.seconds))
-        case .balance, .loan, .fragment: return nil
+        case .balance, .block, .loan, .fragment: return nil
         }
     }
 

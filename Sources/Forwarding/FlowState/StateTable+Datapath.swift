@@ -202,11 +202,15 @@ extension StateTable {
         translations.match(ConnectionKey(tuple: tuple, zone: zone), now: now).flatMap { $0.reply == tuple ? $0 : nil }
     }
 
-    /// The translations that keep their source address, and so compete with entries for source ports.
-    package func sourcePreservingTranslations() -> [TranslationTable.Record] {
-        translations.list(limit: .max) {
-            $0.original.source == $0.reply.destination && $0.life.phase != .closed
-                && ($0.original.ipProtocol == IPProtocol.tcp || $0.original.ipProtocol == IPProtocol.udp)
+    /// The translations that compete with entries for tuples: those that keep their source address, and those whose connection a
+    /// lent block could take over.
+    package func translationsToReserve() -> [TranslationTable.Record] {
+        translations.list(limit: .max) { row in
+            guard row.original.source == row.reply.destination else {
+                return row.original.needsSNATReservation && !row.life.isFinished
+            }
+            return row.life.phase != .closed
+                && (row.original.ipProtocol == IPProtocol.tcp || row.original.ipProtocol == IPProtocol.udp)
         }
     }
 }

@@ -79,7 +79,10 @@ extension StateTable {
                 let filtered = connections.match(ConnectionKey(tuple: record.original, zone: key.zone), now: now)
                 connections.write(filtered, now, into: &out)
             } else if kind == .translation {
-                // The packet may reply to a port whose loan the requester has missed.
+                // The packet may reply to a port whose block or loan the requester has missed.
+                if let block = block(forReply: key.tuple, in: key.zone) {
+                    blocks.write(BlockKey(block: block), now: now, into: &out)
+                }
                 let (address, port) = (key.tuple.destination, key.tuple.destinationPort)
                 loans.write(LoanKey(group: .init(router: key.zone, address: address, port: port)), now: now, into: &out)
                 unknown.insert(.translation(key.tuple, zone: key.zone))

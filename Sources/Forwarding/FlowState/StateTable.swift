@@ -27,6 +27,7 @@ package final class StateTable: FlowStateView {
     let routes: LearnedRows<RouteKey>
     let entries: LearnedRows<EntryKey>
     let loans: LearnedRows<LoanKey>
+    let blocks: LearnedRows<BlockKey>
     let entryCounts = EntryCounts()
     let lentPorts = LentPorts()
     package let clientMoves = ClientMoves()
@@ -60,6 +61,7 @@ package final class StateTable: FlowStateView {
         translations = TranslationRows(
             replicationLog, shortages, ended, lentPorts, seed: seed, onPortsWanted: onPortsWanted)
         loans = LearnedRows(replicationLog, shortages, changed: lentPorts.noteLoan)
+        blocks = LearnedRows(replicationLog, shortages, changed: lentPorts.noteBlock)
         stations = LearnedRows(replicationLog, shortages, bounds, changed: clientMoves.noteStation)
         neighbors = LearnedRows(replicationLog, shortages, bounds)
         affinities = LearnedRows(replicationLog, shortages, ended: ended)
@@ -78,8 +80,8 @@ package final class StateTable: FlowStateView {
             }
             entryCounts.change(key, old, by: -1)
             entryCounts.change(key, new, by: 1)
-            lentPorts.change(key, new, by: 1)
-            lentPorts.change(key, old, by: -1)
+            lentPorts.noteRecord(key, new, by: 1)
+            lentPorts.noteRecord(key, old, by: -1)
             clientMoves.noteRecord(key, from: old, to: new)
         }
         ended.hasRecord.set { [unowned entries] row in
@@ -104,6 +106,7 @@ package final class StateTable: FlowStateView {
         case .route: routes
         case .entry: entries
         case .loan: loans
+        case .block: blocks
         }
     }
 
@@ -260,7 +263,8 @@ package final class StateTable: FlowStateView {
         case .translation(let use, let flags):
             learn(use, flags, owner, now, &newEntries)
         case .balance(let choice): learn(choice, now, &newEntries)
-        case .loan(let loan): learn(loan, now, &newEntries)
+        case .loan(let loan): keepLoan(loan, used: now, newEntries: &newEntries) ? .known : .refused
+        case .block(let block): keepBlock(block, used: now, newEntries: &newEntries) ? .known : .refused
         case .fragment(let name, let zone, let tuple): translations.learn(name, zone: zone, tuple, now: now)
         case .mac(let mac, let vlan, let bridge, let port):
             stations.learn(StationKey(mac: mac, vlan: vlan, bridge: bridge), port, now: now, &newEntries)

@@ -2,6 +2,7 @@
 import FlowTables
 import Linux
 import Synchronization
+import Topology
 import Wire
 
 /// Table of translated connections. Two things beside it stay on this host: the ports that it may translate to, and the
@@ -49,10 +50,10 @@ final class TranslationRows: TrackedRows {
             var choice = state.table.choose(request)
             // An earlier run, or the blocks' last owner, may have lent the port.
             while case .found(let address, let port) = choice,
-                case let group = PortLoan.Group(router: request.zone, address: address, port: port),
-                lentPorts.containsWindow(of: group)
+                case let pool = TranslationPorts.Key(zone: request.zone, address: address),
+                lentPorts.contains(PortBlock.block(of: port), of: pool)
             {
-                state.table.ports.setAside([group.window], of: .init(zone: request.zone, address: address))
+                state.table.ports.noteLent([PortBlock.block(of: port)], of: pool, now: state.now)
                 choice = state.table.choose(request)
             }
             return (choice, state.table.ports.isWanting)
@@ -61,12 +62,11 @@ final class TranslationRows: TrackedRows {
         return choice
     }
 
-    func proposeLoan(for request: SourceRequest) -> PortLoan? {
-        let (loan, isWanting) = state.withLock { state in
-            (state.table.chooseLoan(for: request, isTaken: lentPorts.contains), state.table.ports.isWanting)
-        }
+    /// Chooses ports to lend, which may request more.
+    func lend<Ports: Sendable>(_ choose: @Sendable (inout TranslationTable) -> Ports) -> Ports {
+        let (ports, isWanting) = state.withLock { (choose(&$0.table), $0.table.ports.isWanting) }
         if isWanting { onPortsWanted() }
-        return loan
+        return ports
     }
 
     /// Records a packet of a translated connection, or several packets that a flow carried.

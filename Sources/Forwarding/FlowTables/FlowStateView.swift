@@ -18,10 +18,20 @@ package protocol FlowStateView: AnyObject, Sendable {
     /// Chooses the source port of a new connection whose source address stays; `nil` if none is free.
     func sourcePort(keeping tuple: ConnectionTuple, of original: ConnectionTuple, zone: Tag) -> UInt16?
     func loan(of group: PortLoan.Group) -> PortLoan?
-    /// Whether any router may have lent a port of an address.
-    func isLent(_ port: UInt16, of address: IPAddress) -> Bool
-    /// The loan that has a connection's source port.
-    func loan(for request: SourceRequest) -> PortLoan?
+    /// A client's loans that take new connections.
+    func openLoans(for request: SourceRequest) -> [PortLoan]
+    /// Whether any router has lent a packet's destination port, in a block or a loan.
+    func hasLentDestination(_ tuple: ConnectionTuple) -> Bool
+    /// The block with a packet's destination port.
+    func block(forReply tuple: ConnectionTuple, in router: Tag) -> LentBlock?
+    /// Whether a client has a block, even one that takes no new connections.
+    func hasBlock(for request: SourceRequest) -> Bool
+    /// The block for a client's new connections.
+    func openBlock(for request: SourceRequest) -> LentBlock?
+    /// Whether the node has to decide each new connection of a block, because that was full lately.
+    func isCrowded(_ block: LentBlock) -> Bool
+    /// The client's block that an entry's label names.
+    func block(withTarget target: UInt32, for request: SourceRequest) -> LentBlock?
     /// Tuple of a packet's first fragment in a router.
     func fragment(_ name: FragmentName, zone: Tag) -> ConnectionTuple?
     /// Number of turns that a pool's rotation has taken on this host, plus a start value that differs by host.
@@ -85,8 +95,13 @@ extension FlowStateView {
     }
     package func source(for request: SourceRequest) -> SourceChoice { .exhausted }
     package func loan(of group: PortLoan.Group) -> PortLoan? { nil }
-    package func loan(for request: SourceRequest) -> PortLoan? { nil }
-    package func isLent(_ port: UInt16, of address: IPAddress) -> Bool { false }
+    package func openLoans(for request: SourceRequest) -> [PortLoan] { [] }
+    package func hasLentDestination(_ tuple: ConnectionTuple) -> Bool { false }
+    package func block(forReply tuple: ConnectionTuple, in router: Tag) -> LentBlock? { nil }
+    package func hasBlock(for request: SourceRequest) -> Bool { false }
+    package func isCrowded(_ block: LentBlock) -> Bool { false }
+    package func openBlock(for request: SourceRequest) -> LentBlock? { nil }
+    package func block(withTarget target: UInt32, for request: SourceRequest) -> LentBlock? { nil }
     package func turn(of pool: Tag) -> UInt64 { 0 }
     package func connections(to address: IPAddress, port: UInt16, ipProtocol: UInt8, zone: Tag) -> Int { 0 }
     package func hasDirect(to address: IPAddress, zone: Tag) -> Bool { false }

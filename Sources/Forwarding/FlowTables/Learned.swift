@@ -15,6 +15,7 @@ package enum Learned: Sendable, Hashable {
     /// A pool member was chosen for a connection that the datapath tracks.
     case balance(BalanceChoice)
     /// A connection was opened with lent SNAT ports.
+    case block(LentBlock)
     case loan(PortLoan)
     /// A bridge leased an address to a machine at a port, or the lease was released.
     case lease(IPAddress, bridge: Tag, port: Tag, Lease)
@@ -28,7 +29,7 @@ package enum Learned: Sendable, Hashable {
     package var isOfConnection: Bool {
         switch self {
         case .connection, .translation, .fragment: true
-        case .mac, .neighbor, .lease, .member, .balance, .loan: false
+        case .mac, .neighbor, .lease, .member, .balance, .block, .loan: false
         }
     }
 
@@ -46,7 +47,6 @@ package enum Learned: Sendable, Hashable {
                 + (use.isFirstDirect ? [.direct(use.original.destination, zone: use.zone)] : [])
         // Later fragments are recognized by the pair of addresses alone.
         case .connection(let tuple, let zone, _): [tag, .connection(tuple.pair, zone: zone)]
-        case .loan(let loan): [tag, loan.borrowerTag]
         default: [tag]
         }
     }
@@ -62,6 +62,7 @@ package enum Learned: Sendable, Hashable {
         case .lease(let address, let bridge, _, _): .lease(address, bridge: bridge)
         case .member(let member, _): member.tag
         case .balance(let choice): .affinity(of: choice.client, pool: choice.pool)
+        case .block(let block): block.tag
         case .loan(let loan): loan.group.tag
         }
     }

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-/// What to do about a packet, and why. See ``Situation``.
+/// A packet thread's next action for a simulated packet, such as forwarding it or querying other hosts first, and the reason.
 package struct Ruling: Hashable, Sendable {
     /// What the packet thread does next.
     package enum Action: Sendable {
@@ -14,17 +14,19 @@ package struct Ruling: Hashable, Sendable {
         case restoreEntry
         /// Make rows from the record. The entry at a port of this host hands its connection over first.
         case takeOver
-        /// Hold the packet and query the other hosts, unless none knew the connection a moment ago.
+        /// Hold the packet and query the other hosts. If a recent query for the same state found nothing, don't ask again, so
+        /// that the packets of an unknown connection don't each wait for a query.
         case query
-        /// The same in any case.
+        /// Like `query`, but ask even if a recent query found nothing, because another host may have gained the state since
+        /// then.
         case queryAgain
-        /// The same, and drop the packet if it can't wait.
+        /// Hold the packet and query the other hosts. Drop the packet if it can't be held.
         case require
         /// Drop the packet silently. Its sender repeats it.
         case drop
     }
 
-    /// The texts complete a sentence that ends in "because".
+    /// Why an action was chosen. Traces print these texts after the word "because".
     package enum Reason: String, CaseIterable, Sendable {
         case entryOwns = "a conntrack entry owns the connection"
         case rowsOwn = "this host knows all that the packet needs"

@@ -2,6 +2,8 @@
 
 /// Packets whose verdict may be wrong without rows that another host has.
 extension Situation {
+    /// Decides whether to query the other hosts before the packet creates rows.
+    ///
     /// - Parameter doubt: a reason to distrust rows that the simulation has found or proposed.
     package func ruleBeforeLearning(doubt: Ruling.Reason?) -> Ruling {
         let reason: Ruling.Reason? =
@@ -25,7 +27,7 @@ extension Situation {
 
     /// What entries and records tell about the NAT of a packet's connection.
     package struct NATEvidence: Sendable {
-        /// The record of a server's connection.
+        /// Facts from the record of the connection in which the packet's sender is the server.
         package struct ServerRecord: Sendable {
             package var hasNAT: Bool
             package var isOwnedByRows: Bool
@@ -37,11 +39,13 @@ extension Situation {
         }
 
         package var record: ServerRecord?
-        /// Whether the server's entry names an owner that may translate.
+        /// Whether the label of the server's entry names a claimant, which means that the client's side may apply NAT.
         package var namesOwner = false
-        /// Whether a new translation has the tuple of a recent hand-over, whose record has overtaken its rows.
+        /// Whether the packet would create a new translation row for a connection that was just handed over. The hand-over's
+        /// record has then reached this host before its rows, and a new row could translate differently than they do.
         package var repeatsHandOver = false
-        /// Whether the server's entry names an edge whose host has failed.
+        /// Whether the packet is a reply that can't make its detour, because the edge where its connection came in is
+        /// disabled, unbound or unreachable. The reply then needs rows, which only that edge's host may have.
         package var hasLostEdge = false
         /// Whether the rows translate differently than the client's reservation.
         package var contradictsReservation = false
@@ -49,7 +53,8 @@ extension Situation {
         package init() {}
     }
 
-    /// For a packet that has waited, or may not. A stalled host can take longer to send rows than a packet waits.
+    /// Decides whether to forward or drop a packet that has already waited for a query, or can't wait. Its rows may still be
+    /// missing, because a stalled host can take longer to send them than a packet waits.
     package func ruleBeforeForwarding(_ evidence: @autoclosure () -> NATEvidence) -> Ruling {
         let safe = Ruling(.proceed, because: .rowsOwn)
         let distrustsRows = isBehind && entry?.isReservation == true && packet != .syn
@@ -58,7 +63,9 @@ extension Situation {
         if isTCP, rows.contains(.delivered), lacksState || picksUp, hasKnownNAT(evidence) {
             return Ruling(.drop, because: .lacksKnownNAT)
         }
-        // The first table to arrive may have the rows of an earlier connection with the same ports.
+        // A node that has just started may so far have only the rows of an earlier connection with the same ports. The
+        // reservation in conntrack has the current connection's NAT, so if the rows disagree, drop the packet rather than
+        // mistranslate it.
         if distrustsRows, evidence.contradictsReservation { return Ruling(.drop, because: .nodeStarting) }
         let isReplyWithoutRows =
             isReply && (entry?.isReservation == true || evidence.hasLostEdge) && lacksState
@@ -70,7 +77,8 @@ extension Situation {
         return safe
     }
 
-    /// Whether a TCP segment that lacks rows belongs to a translated connection. Its receiver would reset that.
+    /// Whether a TCP segment that lacks rows belongs to a connection with NAT. Forwarded untranslated, the segment would make its
+    /// receiver send a reset.
     private func hasKnownNAT(_ evidence: NATEvidence) -> Bool {
         guard isReply, let entry, !entry.isClient else { return evidence.repeatsHandOver }
         let hasSYN = packet == .syn || packet == .synACK
@@ -78,7 +86,9 @@ extension Situation {
             if rows.contains(.knownTranslation) || !evidence.namesOwner { return false }
             return evidence.record?.hasNAT ?? !rows.contains(.knownConnection)
         }
-        // Some routers look up replies that they have never translated.
+        // The record shows that the connection has no NAT, so forward the reply: some routers report a missing translation
+        // row even if they didn't translate the request. For a SYN or SYN-ACK, trust only a half-open record, because any
+        // other may be of an earlier connection.
         if let record = evidence.record, record.isOwnedByRows, !record.hasNAT, !hasSYN || record.isHalfOpen {
             return false
         }
@@ -88,10 +98,11 @@ extension Situation {
     /// Whether the packet is dropped or rejected only because its connection is unknown here.
     package var isUnknownConnection: Bool { lacksState && !rows.contains(.delivered) }
 
-    /// For such a packet, if a device would reply to it. A reset must not end a connection that a silent host knows.
+    /// Decides whether a router or firewall may reject a packet of an unknown connection, or must drop it silently. A reset must
+    /// not end a connection whose rows are on an unresponsive host.
     package func ruleBeforeRejecting() -> Ruling {
         guard isTCP, packet != .syn else { return Ruling(.proceed, because: .unknownConnection) }
-        // It may have overtaken the rows of its SYN, and its sender repeats it.
+        // The SYN-ACK may have arrived before the rows that its SYN created on another host. The server will retransmit it.
         if packet == .synACK { return Ruling(.drop, because: .unknownSYN) }
         if isBehind { return Ruling(.drop, because: .nodeStarting) }
         if replication.contains(.hasSilentHost) { return Ruling(.drop, because: .hostSilent) }

@@ -8,7 +8,8 @@ extension Situation {
     package func ruleOnEntry(_ obstacle: Obstacle?) -> Ruling {
         switch (entry, obstacle) {
         case (.server, _), (.client, nil): Ruling(.proceed, because: .entryOwns)
-        // A SYN or a datagram may go to the new server. Rows reset a segment, unless its server still serves.
+        // The rules now choose another server than the entry's. A SYN or a UDP datagram can start over there. Other TCP segments
+        // cause a hand-over, and rows then reset the connection unless its old server is still in service.
         case (.client, .otherServer) where packet == .syn || packet == .datagram:
             Ruling(.removeEntry, because: .serverChanged)
         case (.client, _): Ruling(.handOverEntry, because: .entryObstructed)
@@ -18,9 +19,10 @@ extension Situation {
         }
     }
 
-    /// The port whose entry owns the connection of a packet that came in by another one.
+    /// The state of the port whose entry owns a connection, when a packet of that connection comes in by another port.
     package enum FormerOwner: CaseIterable, Sendable {
-        /// The packet's source is that port's own address, which can't move.
+        /// The packet's source address belongs to that port itself, so the client can't have moved. The source counts as
+        /// forged, and the packet must not take the connection away from its entry.
         case ownsAddress
         case onThisHost
         case onRunningHost
@@ -44,25 +46,29 @@ extension Situation {
         isTCP && beginsConnection && hasOtherEdges()
     }
 
-    /// Whether an entry without a record here may own the connection. A datagram that rows let through usually begins its own.
+    /// Whether the packet looks like part of an existing connection, which an entry may own although its record hasn't
+    /// reached this host. A UDP datagram that is forwarded correctly by new rows doesn't count: it usually starts a new
+    /// session.
     package var mayHaveUnknownOwner: Bool {
         lacksState || picksUp || answersUnknownSYN || rows.contains(.missing) && (isFirstFragment || entry != nil)
     }
 
-    /// The record of a packet that rows have decided.
+    /// What this host knows about a connection's record, after simulating one of its packets with rows.
     package struct Record: Sendable {
         /// Who owns the recorded connection.
         package enum Owner: CaseIterable, Sendable { case entry, rows }
 
-        /// `nil` without a record.
+        /// What the record says owns the connection; `nil` if this host has no record of it.
         package var owner: Owner?
         /// Whether this host lacks rows that the record lists.
         package var lacksRows = false
-        /// Whether no entry could carry the packet, so that one that owns the connection has to hand it over.
+        /// Whether the packet can only travel by rows, as a fragment does. If an entry owns its connection, that entry must
+        /// then hand the connection over.
         package var needsRows = false
         /// Whether the port's zone has an entry with the packet's tuple, even if that didn't accept the packet.
         package var hasLocalEntry = false
-        /// See ``Situation/mayHaveMoved(hasOtherEdges:)``.
+        /// Whether the packet is TCP and would create rows at one of a router's several edges. Its connection may then have begun
+        /// at another edge, and have no record yet.
         package var mayHaveMoved = false
         /// Whether the packet has waited for the other hosts already.
         package var hasQueried = false
@@ -85,7 +91,7 @@ extension Situation {
 
     /// What is known about the connection that an ICMP error quotes. No entry carries such an error: it borrows a record's rows.
     package struct QuotedConnection: Sendable {
-        /// How the record compares with the entry of a server.
+        /// Whether the connection's record names the same claimant as the server's entry does.
         package enum Match: CaseIterable, Sendable { case noRecord, sameOwner, otherOwner }
 
         /// The entry of the error's sender. A client's entry that has ended doesn't count.
@@ -93,7 +99,9 @@ extension Situation {
         package var match = Match.noRecord
         /// Whether the connection may have come in by another edge of the router.
         package var hasOtherEdges = false
-        /// Whether the error passes without NAT, and its connection may use any edge. Any rows are then as good as its own.
+        /// Whether the ICMP error comes in at one of a router's several edges, matches a server's entry that names no other
+        /// claimant than the port itself, and is forwarded without NAT. The rows of any connection with that tuple would
+        /// forward it the same way, so it needs no query.
         package var isPlainAtEdge = false
         package var hasBorrowedRows = false
         package var hasQueried = false
@@ -110,7 +118,9 @@ extension Situation {
         case nil: return quoted.hasOtherEdges || quoted.hasBorrowedRows ? confirmedOnce : known
         case .serverReservation: return quoted.hasBorrowedRows ? confirmedOnce : known
         case .server where quoted.isPlainAtEdge: return known
-        // The record of a connection that may use any edge doesn't name the server's port, but lends its rows.
+        // `noRecord` with borrowed rows also counts as a match. If replies may come in by any edge, the record is filed under
+        // the router instead of the server's port. `match` searches only by port and misses it, but the simulation has found
+        // it.
         case .server where quoted.match == .sameOwner || quoted.match == .noRecord && quoted.hasBorrowedRows:
             return confirmedOnce
         case .server: return Ruling(.require, because: .recordMissing)

@@ -14,7 +14,8 @@
 /// | ``ruleBeforeForwarding(_:)`` | whether the packet is safe to forward after that |
 /// | ``ruleBeforeRejecting()`` | whether a device may reject a packet of an unknown connection |
 package struct Situation: Hashable, Sendable {
-    /// The packet's kind. `segment` is any other TCP packet, and `datagram` is UDP.
+    /// The packet's kind. `segment` is any TCP packet but a SYN or SYN-ACK, `datagram` is UDP, and `other` is neither TCP nor
+    /// UDP.
     package enum Packet: CaseIterable, Sendable { case syn, synACK, segment, datagram, other }
 
     /// A conntrack entry in the zone of the packet's port.
@@ -32,7 +33,7 @@ package struct Situation: Hashable, Sendable {
 
         /// A device found no row for the packet.
         package static let missing = Self(rawValue: 1 << 0)
-        /// That device is a router, which then didn't translate the packet.
+        /// A router found no translation row for the packet, and didn't translate it.
         package static let untranslated = Self(rawValue: 1 << 1)
         /// The packet reaches a port.
         package static let delivered = Self(rawValue: 1 << 2)
@@ -40,7 +41,8 @@ package struct Situation: Hashable, Sendable {
         package static let knownTranslation = Self(rawValue: 1 << 4)
         package static let newConnection = Self(rawValue: 1 << 5)
         package static let knownConnection = Self(rawValue: 1 << 6)
-        /// A security group drops the packet, but notes its connection.
+        /// The receiver's security group drops this UDP datagram. Its session still gets rows, so that the sender can receive
+        /// datagrams from that peer, as UDP hole punching requires.
         package static let blockedConnection = Self(rawValue: 1 << 7)
     }
 
@@ -52,13 +54,14 @@ package struct Situation: Hashable, Sendable {
         /// The node has just started, and hasn't synchronized yet.
         package static let starting = Self(rawValue: 1 << 0)
         package static let hasOtherHosts = Self(rawValue: 1 << 1)
-        /// Queries don't wait for a host that is suspected, or was a moment ago. It may have rows that no other host has.
+        /// Some host is suspected, or was a moment ago. Queries don't wait for that host, and it may have the only copy of a
+        /// connection's rows, so a query that finds nothing doesn't prove that the connection is unknown.
         package static let hasSilentHost = Self(rawValue: 1 << 2)
     }
 
     package var packet: Packet
     package var isFirstFragment = false
-    /// The entry that the datapath's lookup has matched, and whether in the direction of replies.
+    /// The entry that the datapath's lookup has matched, if any. `isReply` tells whether it matched in the reply direction.
     package var entry: Entry?
     package var isReply = false
     package var rows: Rows = []
@@ -73,7 +76,8 @@ package struct Situation: Hashable, Sendable {
 
     var beginsConnection: Bool { !rows.isDisjoint(with: [.newConnection, .newTranslation]) }
 
-    /// Whether a missing row has the packet dropped, or sent on without NAT.
+    /// Whether a missing row may have changed the packet's fate: a device found no row, and the packet was then either not
+    /// delivered, or passed a router without NAT. With another host's rows, the verdict could be different.
     package var lacksState: Bool {
         rows.contains(.missing) && (!rows.contains(.delivered) || rows.contains(.untranslated))
     }
@@ -81,8 +85,8 @@ package struct Situation: Hashable, Sendable {
     /// Whether the packet would begin a translation in the middle of a TCP connection, perhaps with another port than before.
     var picksUp: Bool { isTCP && packet != .syn && rows.isSuperset(of: [.missing, .newTranslation]) }
 
-    /// Whether the packet would begin a connection that another host knows from before this node's start. The rows of a blocked
-    /// datagram would also replace those of an open session.
+    /// Whether the packet would create rows for a connection that other hosts may know from before this node's start. That
+    /// includes a datagram that a security group drops, because its rows would replace those of an open session.
     package var mayRepeatConnection: Bool {
         isBehind && rows.contains(.missing) && (beginsConnection || rows.contains(.blockedConnection))
     }

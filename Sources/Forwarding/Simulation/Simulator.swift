@@ -75,8 +75,10 @@ package struct Simulator: ~Copyable {
     package var rowsOfError: [PathRow]?
     /// Source ports that a zone has refused for the connection that is being decided.
     package var takenPorts: [UInt16] = []
-    /// Set by a SYN that lacks a loan for the fast path. The caller clears it.
-    package var wantedLoan: SourceRequest?
+    /// Set by a packet whose connection a lent block may translate, whether its client has one or not. The caller clears it.
+    package var blockRequest: SourceRequest?
+    /// Whether the client's block has no free port for the connection that is being decided.
+    package var isBlockFull = false
     /// Lower while the sender's tenant has used up its share.
     package var maxRuleSteps = SimulationLimits.ruleSteps
     /// The steps that the last simulation took.

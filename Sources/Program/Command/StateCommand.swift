@@ -23,7 +23,8 @@ extension StateCommand {
             discussion: """
                 A connection is tracked if a rule on a bridge or router depends on its state. ZONE shows that device. \
                 NAT mappings are listed with their router. DHCP leases and multicast members are replicated to all \
-                hosts until they expire. PORTS shows the SNAT port ranges reserved for this host.
+                hosts until they expire. PORTS shows the SNAT port ranges reserved for this host, and LENT PORTS those \
+                of single workloads.
 
                     selvage state list :443 --host h2
                 """)
@@ -117,6 +118,11 @@ extension StateCommand.List {
             output.table(
                 ["ROUTER", "ADDRESS", "USED", "PORTS"],
                 ports.map { [$0.router, $0.address, "\($0.used)", $0.ports.joined(separator: " ")] })
+        }
+        if let lent = answer.lent, !lent.isEmpty {
+            output.table(
+                ["ROUTER", "ADDRESS", "PROTOCOL", "LENT PORTS", "CLIENT"],
+                lent.map { [$0.router, $0.address, $0.protocol, $0.ports, $0.client] })
         }
     }
 }

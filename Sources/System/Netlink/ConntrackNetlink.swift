@@ -80,28 +80,40 @@ package struct ConntrackNetlink {
     }
 
     /// - Parameter tcpState: also turns the checks of TCP windows off.
+    /// - Parameter outlastsSYN: lets the next SYN reuse a closed entry, with its NAT, instead of replacing it.
     package func update(
-        _ tuple: ConnectionTuple, zone: UInt16, addingMark bits: UInt32, seconds: UInt32? = nil, tcpState: UInt8? = nil
+        _ tuple: ConnectionTuple, zone: UInt16, addingMark bits: UInt32, seconds: UInt32? = nil, tcpState: UInt8? = nil,
+        outlastsSYN: Bool = false
     ) throws {
         var request = Self.request(Entry.new, tuple, zone)
         request.attribute(Entry.Attribute.mark.rawValue, bits.bigEndian)
         request.attribute(Entry.Attribute.markMask.rawValue, bits.bigEndian)
         if let seconds { request.attribute(Entry.Attribute.timeout.rawValue, seconds.bigEndian) }
-        if let tcpState { Self.append(liberalState: tcpState, to: &request) }
+        if let tcpState {
+            Self.append(liberalState: tcpState, to: &request)
+        } else if outlastsSYN {
+            Self.append(tcpState: nil, flags: 0, mask: Self.closeInit, to: &request)
+        }
         try socket.request(&request, "update a tracked connection")
     }
 
     /// TCP_CONNTRACK_TIME_WAIT.
     private static let timeWait: UInt8 = 7
 
+    /// IP_CT_TCP_FLAG_BE_LIBERAL, and IP_CT_TCP_FLAG_CLOSE_INIT. A SYN replaces an entry in TIME_WAIT only if it has the second.
+    private static let (liberal, closeInit): (UInt8, UInt8) = (8, 4)
+
     private static func append(liberalState state: UInt8, to request: inout NetlinkMessage) {
+        let flags = state == timeWait ? liberal | closeInit : liberal
+        append(tcpState: state, flags: flags, mask: flags, to: &request)
+    }
+
+    /// Sets the flags in both directions.
+    private static func append(tcpState: UInt8?, flags: UInt8, mask: UInt8, to request: inout NetlinkMessage) {
         request.nest(Entry.Attribute.protocolInfo.rawValue | Entry.nested) { info in
             info.nest(1 | Entry.nested) { tcp in
-                tcp.attribute(1, state)
-                // IP_CT_TCP_FLAG_BE_LIBERAL, in both directions. A SYN replaces an entry in TIME_WAIT only if that also has
-                // IP_CT_TCP_FLAG_CLOSE_INIT.
-                let flags: UInt8 = state == timeWait ? 8 | 4 : 8
-                for type: UInt16 in [4, 5] { tcp.attribute(type, bytes: [flags, flags]) }
+                if let tcpState { tcp.attribute(1, tcpState) }
+                for type: UInt16 in [4, 5] { tcp.attribute(type, bytes: [flags, mask]) }
             }
         }
     }

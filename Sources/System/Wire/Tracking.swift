@@ -38,7 +38,7 @@ public struct TrackingLabel: Sendable, Hashable {
     public var isClient: Bool
     /// For a client: the tunnel key of the server's port. For a server: the connection's ``TrackingPass/claimant``.
     public var peer: UInt32
-    /// ``hash(ofTarget:port:)`` of the translated destination, or an even number for lent SNAT ports. 0 without NAT.
+    /// ``hash(ofTarget:port:)`` of the translated destination, or an even number for SNAT. 0 without NAT.
     public var target: UInt32 = 0
     /// The Ethernet addresses of the client's packets.
     public var clientMAC = MACAddress.zero
@@ -102,8 +102,13 @@ public struct TrackingPass: Sendable, Equatable {
         case reserved = 1
         /// The same for a request with an ``EdgeHeader``.
         case edge = 5
+        /// The two passes of ``TrackingStep/attempt(zone:)``.
+        case commit = 3
+        case verify = 11
 
-        @inlinable public var isRequest: Bool { self != .sent && self != .reply }
+        @inlinable public var isRequest: Bool {
+            self == .request || self == .published || self == .reserved || self == .edge
+        }
     }
 
     public var kind: Kind
@@ -119,14 +124,17 @@ public struct TrackingPass: Sendable, Equatable {
     }
 
     @inlinable public init?(id: UInt32) {
-        guard let kind = Kind(rawValue: id >> 29) else { return nil }
+        guard var kind = Kind(rawValue: id >> 29) else { return nil }
         let middle = UInt16(id >> 16 & 0x1fff)
+        if kind == .commit, middle & 2 != 0 { kind = .verify }
         self.init(kind, zone: UInt16(id & 0xffff), entryHost: kind.isRequest ? 0x2000 | middle : 0)
-        isRepeated = !kind.isRequest && middle != 0
+        isRepeated = !kind.isRequest && middle & 1 != 0
     }
 
     @inlinable public var id: UInt32 {
-        kind.rawValue << 29 | (isRepeated ? 1 : UInt32(entryHost & 0x1fff)) << 16 | UInt32(zone)
+        // The ID has only three bits for the kind, so `verify` borrows one that only requests use.
+        let middle = kind == .verify ? 2 : isRepeated ? 1 : UInt32(entryHost & 0x1fff)
+        return kind.rawValue << 29 | middle << 16 | UInt32(zone)
     }
 
     /// Tells the owners of requests apart in a server's zone. Connections with the same claimant have the same allocator.
@@ -135,7 +143,7 @@ public struct TrackingPass: Sendable, Equatable {
         case .published: UInt32(entryHost)
         case .reserved: TrackingLabel.reservationPeer
         case .edge: TrackingLabel.claimant(edge: EdgeHeader(request.etherSource).edge)
-        case .request, .sent, .reply: TrackingLabel.portClaimant
+        case .request, .sent, .reply, .commit, .verify: TrackingLabel.portClaimant
         }
     }
 }
@@ -149,6 +157,8 @@ public struct TrackingCommit: Sendable, Equatable {
         case uniquePort
         /// DNAT, and the same.
         case destination(IPAddress, port: UInt16)
+        /// SNAT to a free one of these ports, whose number is a power of two. Without one, the packet is dropped.
+        case source(IPAddress, ports: ClosedRange<UInt16>)
     }
 
     public var zone: UInt16
@@ -169,6 +179,9 @@ public enum TrackingStep: Sendable, Equatable {
     /// Updates the entry if there is one, and matches the packet again with ``FlowKey/trackingMatch``.
     case lookUp(TrackingPass)
     case commit(TrackingCommit)
+    /// Matches the packet again in the pass `commit`, whose flow commits and forwards it. If it has no entry afterward, looks the
+    /// unchanged packet up in the pass `verify`. The kernel always does that, because it can't report a failed commit.
+    case attempt(zone: UInt16)
 }
 
 /// The entry that a lookup found. Its label lacks the fields that no flow matches.

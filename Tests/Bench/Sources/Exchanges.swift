@@ -6,7 +6,8 @@ import Linux
 /// Whole connections, one at a time: connect, a byte each way, close. Prints their number.
 struct ExchangesCommand: ParsableCommand {
     static let configuration = CommandConfiguration(commandName: "exchanges")
-    @Option var from: String
+    @Option(help: "The namespace of a client. Several take turns.") var from: [String]
+    @Option(help: "Gives each connection a new source address in this /16 network.") var sources: String?
     @Option(help: "The namespace of a server. May be repeated.") var to: [String]
     @Flag(help: "One request and one reply from each new socket.") var udp = false
     @Option var destination: String
@@ -15,12 +16,15 @@ struct ExchangesCommand: ParsableCommand {
 
     func run() throws {
         try to.forEach(serve)
-        guard ConnectionsCommand.enter(from) else { throw ValidationError("can't connect from \(from)") }
         let end = monotonicNanoseconds() + UInt64(seconds * 1e9)
         var (count, byte) = (0, UInt8(0))
         while monotonicNanoseconds() < end {
+            if count == 0 || from.count > 1, !ConnectionsCommand.enter(from[count % from.count]) {
+                throw ValidationError("can't connect from \(from[count % from.count])")
+            }
             // The server closes first, so that the client's ports are free at once.
-            guard let server = open(destination, by: connect), write(server, &byte, 1) == 1,
+            guard let server = open(destination, by: { bindSource($0, number: count) ? connect($0, $1, $2) : -1 }),
+                write(server, &byte, 1) == 1,
                 read(server, &byte, 1) == 1,
                 udp || read(server, &byte, 1) == 0
             else { throw SystemError(errno, "talk to \(destination) after \(count) connections") }
@@ -28,6 +32,19 @@ struct ExchangesCommand: ParsableCommand {
             count += 1
         }
         print(count)
+    }
+
+    func validate() throws {
+        if from.isEmpty { throw ValidationError("--from is missing") }
+    }
+
+    private func bindSource(_ socket: Int32, number: Int) -> Bool {
+        guard let sources else { return true }
+        var address = ConnectionsCommand.address(sources, 0)
+        address.sin_addr.s_addr |= (UInt32(truncatingIfNeeded: number) % 0xfffe + 1).bigEndian
+        return withUnsafeBytes(of: address) { bytes in
+            bind(socket, bytes.assumingMemoryBound(to: sockaddr.self).baseAddress, socklen_t(bytes.count)) == 0
+        }
     }
 
     private func serve(in namespace: String) throws {

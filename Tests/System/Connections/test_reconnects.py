@@ -3,9 +3,12 @@
 import socket
 
 import pytest
+from harness import uplink_site
 from harness.edges import Bond, Segment, Site, Uplinks, fail_back, fail_over
-from harness.server_pool import exchange
-from harness.shop import TCP, VIP
+from harness.segments import ACK, FIN, send_segment
+from harness.server_pool import PORT, exchange
+from harness.shop import TCP, VIP, address
+from harness.uplink_site import UplinkSite
 from pytest import mark
 
 pytestmark = mark.cluster
@@ -40,3 +43,26 @@ def test_a_reconnect_keeps_its_port_and_survives_the_failback(lan, kind, crashes
     site.await_replication([site.connect(VIP[4], TCP)])
     fail_back(site, crashes)
     exchange(later)
+
+
+@mark.parametrize("flags", [ACK, FIN | ACK], ids=["ack", "fin"])
+def test_a_stray_segment_is_no_later_connection(lan, flags):
+    """It comes in by another gateway, for another VIP of the same server."""
+    site = UplinkSite(lan)
+    others = [address(8, 81, family) for family in uplink_site.VIP]
+    site.shop["routers"]["gw"]["vips"] += [{"address": vip, "protocol": "tcp", "port": PORT, "pool": "www"} for vip in others]
+    site.apply()
+    site.enter_by(1)
+    connections = [site.connect(vip, TCP) for vip in uplink_site.VIP.values()]
+    if flags & FIN:
+        site.await_replication(connections)
+    site.enter_by(3)
+    for connection, vip in zip(connections, others):
+        send_segment(site.client, connection.client.getsockname()[:2], (vip, PORT), flags)
+    # Two sweeps: one records the segment's rows, and by the next, that record has reached the connection's host.
+    for _ in range(2):
+        site.await_replication([site.connect(uplink_site.VIP[4], TCP)], host="n1")
+    site.enter_by(1)
+    for connection in connections:
+        connection.reply()
+    exchange(connections)

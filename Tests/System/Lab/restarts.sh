@@ -136,14 +136,13 @@ while True:
     by[0] = None
 PY
 cat >"$work/talk.py" <<'PY'
-import socket, sys, time
+import os, socket, sys
 kept = [socket.create_connection(("203.0.113.80", 8080), timeout=5) for _ in range(int(sys.argv[1]))]
 for s in kept:
     s.settimeout(20)
 print("talking", flush=True)
-end = time.monotonic() + float(sys.argv[2])
 echoes, lost = 0, set()
-while time.monotonic() < end:
+while not os.path.exists(sys.argv[2]):
     for number, s in enumerate(kept):
         if number in lost:
             continue
@@ -198,13 +197,20 @@ cp "$work/vm" "$work/out"
 [ "$took" -le "$serves" ] || fail "not served again within $serves ms"
 
 # One node after the other, while connections are busy.
-at acme/web/vm python3 "$work/talk.py" 100 14 >"$work/talk" 2>&1 &
+at acme/web/vm python3 "$work/talk.py" 100 "$work/enough" >"$work/talk" 2>&1 &
 talk=$!
 says "$work/talk" talking 20 || { cp "$work/talk" "$work/out"; fail "connections under load"; }
+# A crash of the userspace datapath loses the connections that have no record yet.
+are_replicated() {
+    quietly "$selvage" state :8080 --lab $lab --host h2 -o wide
+    [ "$(grep -o '10\.0\.1\.11:[0-9]*' "$work/out" | sort -u | wc -l)" = 100 ]
+}
+eventually 60 are_replicated || fail "no records"
 for host in h1 h2 h3; do
     quietly "$selvage" lab kill $host --lab $lab && quietly "$selvage" lab start $host --lab $lab || fail "$host"
     sleep 3
 done
+touch "$work/enough"
 wait $talk
 cp "$work/talk" "$work/out"
 grep -q "^kept 100 lost 0" "$work/talk" || fail "connections were lost"

@@ -33,6 +33,12 @@ class Connection:
         self.server.sendto(b"!", self.seen)
         assert self.client.recv(9) == b"!"
 
+    def close_by_server(self):
+        """The server keeps TIME-WAIT, so the client can use its port again at once."""
+        self.server.close()
+        assert self.client.recv(9) == b""
+        self.client.close()
+
 
 def exchange(connections):
     for connection in connections:
@@ -51,12 +57,12 @@ class ServerPool:
         self.shop["securityGroups"]["web"]["in"] += both(port=PORT)
         self.listeners = [self.listen(server.place, *key) for server in self.servers for key in product(FAMILIES, (TCP, UDP))]
 
-    def listen(self, place, family, protocol, address=""):
+    def listen(self, place, family, protocol, address="", port=PORT):
         listener = socket_at(place, FAMILIES[family], protocol)
         if family == 6:
             listener.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
         listener.settimeout(10 * SLOWNESS)
-        listener.bind((address, PORT))
+        listener.bind((address, port))
         if protocol == TCP:
             listener.listen()
         return listener

@@ -238,7 +238,7 @@ final class TableState: FlowStateView {
                 $0.note(use.original, use.reply, zone: use.zone, isReturn: use.isReturn, flags: flags, now: 1)
             }
             if outcome == .new, let balance = use.balance { learn(.balance(balance)) }
-        case .loan: break
+        case .block, .loan: break
         case .balance(let balance):
             turns.withLock { $0[balance.rotation, default: 0] += 1 }
             if balance.seconds > 0 {

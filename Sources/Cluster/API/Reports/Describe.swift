@@ -13,6 +13,7 @@ func describe(_ actions: [Action], port: (PortNumber) -> String) -> String {
         case .output(let number): port(number)
         case .userspace(ActionCookies.tooLong): "reply: packet too big"
         case .userspace(ActionCookies.probe): "tunnel probe"
+        case .userspace(ActionCookies.blockSample): "check SNAT ports"
         case .userspace(let cookie): "up(\(cookie))"
         case .setTunnel(let header):
             "tunnel(key=\(hexKey(header.id)), to=\(header.destination)"
@@ -31,11 +32,13 @@ func describe(_ actions: [Action], port: (PortNumber) -> String) -> String {
                 .compactMap(\.self).joined(separator: ", ") + ")"
         case .pushVLAN(_, let tci): "push vlan \(tci & 0x0fff)"
         case .track(.commit(let commit)):
-            if case .destination(let address, let port) = commit.nat {
-                "commit connection, DNAT to \(address) port \(port)"
-            } else {
-                "commit connection"
+            switch commit.nat {
+            case .destination(let address, let port): "commit connection, DNAT to \(address) port \(port)"
+            case .source(let address, let ports):
+                "commit connection, SNAT to \(address) port \(ports.lowerBound)-\(ports.upperBound)"
+            case .none, .uniquePort: "commit connection"
             }
+        case .track(.attempt): "try to commit connection"
         case .track(.lookUp): "look up connection"
         case .popVLAN: "pop vlan"
         case .truncate(let length): "truncate to \(length)"

@@ -53,6 +53,7 @@ extension StateAnswer {
                     ports: PortBlock.ranges(of: pool.blocks).map(\.description), used: pool.used))
         }
         self.ports = pools.sorted { ($0.router, $0.address) < ($1.router, $1.address) }
+        self.lent = Array(LentPorts.all(agent.state, zones: zones, matching: text).prefix(Self.mostRows))
         let ports = Dictionary(
             topology.ports.keys.map { (Wire.Tag.port($0), $0.description) },
             uniquingKeysWith: { first, _ in first })
@@ -92,6 +93,38 @@ extension StateAnswer.Connection {
         self.init(
             zone: zone, connection: tuple.description, state: life.phase.rawValue, idleSeconds: seconds(life.used, now),
             ageSeconds: seconds(life.created, now), leftSeconds: seconds(now, lifetimes.expiry(of: life)))
+    }
+}
+
+extension StateAnswer.LentPorts {
+    /// - Parameter text: also matches as `:PORT` or `ADDRESS:PORT`, so that an external port leads to its workload.
+    fileprivate static func all(_ state: StateTable, zones: [Wire.Tag: String], matching text: String?) -> [Self] {
+        let (blocks, loans) = state.allLentPorts
+        let port = text.flatMap { $0.contains(":") ? $0.split(separator: ":").last : nil }.flatMap { UInt16($0) }
+        func line(
+            _ pool: TranslationPorts.Key, _ ipProtocol: UInt8, _ ports: String, _ client: IPAddress, hasPort: Bool
+        ) -> Self? {
+            let router = zones[pool.zone] ?? "a deleted router"
+            let address = pool.address.family == .ipv6 ? "[\(pool.address)]" : "\(pool.address)"
+            let words = "\(router) \(client) \(address)" + (hasPort ? ":\(port ?? 0)" : "")
+            guard text.map({ words.contains($0) }) ?? true else { return nil }
+            return Self(
+                router: router, address: "\(pool.address)", protocol: ipProtocol == IPProtocol.tcp ? "tcp" : "udp",
+                ports: ports, client: "\(client)")
+        }
+        let ofBlocks = blocks.compactMap { block in
+            let ports = PortRange(block.ports.lowerBound, block.ports.upperBound)
+            return line(
+                block.pool, block.ipProtocol, "\(ports)", block.client, hasPort: port.map(ports.contains) == true)
+        }
+        let ofLoans = loans.compactMap { loan in
+            let group = loan.group
+            return line(
+                .init(zone: group.router, address: group.address), IPProtocol.tcp,
+                "\(group.span) \(group.ports.isMultiple(of: 2) ? "even" : "odd")", loan.client,
+                hasPort: port.map { $0 & PortLoan.mask } == group.ports)
+        }
+        return (ofBlocks + ofLoans).sorted { ($0.router, $0.address, $0.ports) < ($1.router, $1.address, $1.ports) }
     }
 }
 

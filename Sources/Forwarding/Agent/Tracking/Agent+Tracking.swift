@@ -14,7 +14,8 @@ import Wire
 /// The agent's state for connection tracking in the datapath.
 struct TrackingControl {
     var plan = TrackingPlan()
-    /// The ports that were last announced to other hosts as having no zone, and when. The host's tag stands for all its ports.
+    /// The ports that this host last announced to the others as having no conntrack zone, and when. If the datapath has no
+    /// conntrack table, `owners` has the host's own tag instead, which stands for all its ports.
     var announced: (owners: Set<Tag>, at: UInt64) = ([], 0)
     var collecting: NamedThread?
 
@@ -37,7 +38,8 @@ final class CollectorSignal: Sendable {
 }
 
 extension Agent {
-    /// Sets the cluster's command format, which decides what the datapath may track. The next topology applies it. Doesn't block.
+    /// Sets the format that the cluster is upgraded to, which decides what the datapath may track. Takes effect with the next
+    /// topology. Doesn't block.
     package func setFormat(_ format: UInt8) { self.format.store(format, ordering: .relaxed) }
 
     package var isTrackingAllowed: Bool { format.load(ordering: .relaxed) >= TunnelKeys.trackingFormat }
@@ -101,7 +103,7 @@ extension Agent {
             control.tracking.plan = TrackingPlan(
                 control.fabric, bound: control.numbers.keys, zones ?? noTable,
                 hasRecords: format.load(ordering: .relaxed) >= TunnelKeys.recordsFormat,
-                tracksEqualRoutes: format.load(ordering: .relaxed) >= TrackingScope.equalRoutesFormat,
+                lendsBlocks: format.load(ordering: .relaxed) >= TrackingScope.blocksFormat,
                 hostsByOrigin: Dictionary(control.peers.map { ($1.stampOrigin, $0) }, uniquingKeysWith: min))
         }
         let scope = control.tracking.scope
@@ -128,7 +130,9 @@ extension Agent {
         let (owners, old) = (control.tracking.plan.portsWithoutZone, control.tracking.announced)
         guard owners != old.owners || now > old.at + StateLimits.healthLifetimeNanoseconds / 10 else { return }
         control.tracking.announced = (owners, now)
-        // The finding only lets traces on other hosts show why a port has no zone: `.unreachable` means missing kernel features.
+        // A missing zone has no gossip message of its own: it is sent as a failed health check of a dummy pool member, with
+        // the port as the pool. The failure's kind only lets packet traces show the cause: `.unreachable` means missing
+        // kernel features, and `.refused` any other cause.
         let finding: MemberHealth.Finding =
             control.tracking.scope.missingKernelFeatures.isEmpty ? .refused : .unreachable
         var entries = NewLogEntries()

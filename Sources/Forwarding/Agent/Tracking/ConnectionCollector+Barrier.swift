@@ -61,8 +61,9 @@ extension ConnectionCollector {
             }
             progress.barriers.append(Barrier(zones: closed, began: now, hasLostEntries: trustsOwnRecords))
             prepare(closed, now: now)
-            // Restore at once from the records that this host has, so that existing connections needn't wait for the other hosts.
-            // The servers' entries for published ports and external clients still wait.
+            // After a flush or restart, restore at once from the records that this host has, so that packets of existing
+            // connections aren't held until the other hosts answer. The servers' entries for connections to published ports
+            // and announced VIPs are restored only later.
             if trustsOwnRecords { restore(closed, isClosed: true, isEarly: true, now: now) { _ in true } }
         }
         progress.barriers = progress.barriers.compactMap { advance($0, now: now) }
@@ -71,7 +72,8 @@ extension ConnectionCollector {
         return progress.barriers.filter { !$0.isOpen }.map { $0.began + Self.barrierNanoseconds }.min() ?? .max
     }
 
-    /// Removes sentinels, and the entries of another port that had the zone in an earlier run.
+    /// Prepares zones for a restore: removes their sentinels, and empties a zone whose sentinel names another port, which had the
+    /// zone before the node restarted.
     private func prepare(_ zones: [UInt16: UInt32], now: UInt64) {
         let foreign = Set(zones.filter { Sentinel.find(in: $0, tracker, now: now)?.label.peer ?? $1 != $1 }.keys)
         for zone in zones.keys { Sentinel.remove(from: zone, tracker, now: now) }
@@ -145,6 +147,8 @@ extension ConnectionCollector {
         post(.invalidate(Set(tags.values)))
     }
 
+    /// Adds entries to the zones from the records and rows that this host has.
+    ///
     /// - Parameter isClosed: whether the zones are still closed to new connections. A record then replaces a conflicting entry.
     /// - Parameter isOutdated: whether a record may lag behind its entry.
     /// - Parameter isEarly: whether the other hosts have yet to answer.
@@ -160,8 +164,9 @@ extension ConnectionCollector {
             }
             var entries: [DatapathConnection] = []
             let ranked = records.filter { !contradictsRows($0) && state.successor(of: $0) == nil }.map {
-                // A server's entry from an earlier restore may have let the server reply after the owner's host sent this record,
-                // so the connection may be answered by now.
+                // A record that shows only a SYN may be behind: if an earlier restore has added its server's entry, the
+                // server may have replied since. Rank that record as possibly answered, so that an unanswered request
+                // doesn't get its tuple.
                 let mayBeAnswered = isOutdated($0) || hasServerEntry(of: $0, in: zoneOfPort[$0.value.server], now: now)
                 return (rank: rank(of: $0, mayBeAnswered: mayBeAnswered), record: $0)
             }
@@ -170,21 +175,25 @@ extension ConnectionCollector {
             }
             for var record in order.map(\.record) {
                 if mayHaveExpired(record, now: now) {
-                    // Restore the session as unanswered, so that its next datagram gets another source port if another connection
-                    // has taken its tuple.
+                    // The UDP session may have expired, and another connection may have its tuple at the server by now.
+                    // Restore it as unanswered, because a collision gives an unanswered session another source port, but
+                    // only drops an answered session's datagram.
                     record.value.phase = .unanswered
                 } else if isOutdated(record), !mayHaveCollided(record) {
-                    // Assume that the connection was established meanwhile: the lost entry may have been ahead of its record.
+                    // The handshake or the first UDP reply may have passed after the record was written, so assume that it
+                    // did. Otherwise an established connection would get the short lifetime of an unanswered one.
                     if record.value.phase.isHalfOpen { record.value.phase = .open }
                     if record.value.phase == .unanswered { record.value.phase = .answered }
                 }
-                // A record's time of last use is rarely replicated, so count the restored entry as used now.
+                // Count the restored entry as used now. An unchanged record is replicated only a few times in its lifetime,
+                // so its time of last use may be far too old, and would make the entry expire early.
                 record.used = now
                 if let zone = zoneOfPort[record.key.owner], !omissions.contains(.clientRestore) {
                     entries.append(DatapathConnection(client: record, in: zone))
                 }
-                // Don't restore this server's entry before the other hosts answer. A connection through another host's published
-                // port may have the tuple by now, and its replies would go to the wrong host.
+                // For a connection to a published port or an announced VIP, restore the server's entry only after the other
+                // hosts answer. That entry decides which host replies leave through. A later connection through another host
+                // may have the tuple by now, and its replies would go to the wrong host.
                 if isEarly, Transit.isEntry(record.key.tuple.destination) || record.value.traits.contains(.external) {
                     continue
                 }
@@ -192,9 +201,10 @@ extension ConnectionCollector {
                     entries.append(DatapathConnection(server: record, in: zone))
                 }
             }
-            // Until the other hosts answer, reserve only for answered rows. Unanswered rows may be left over from a request that
-            // collided with a connection whose record hasn't arrived yet.
-            let rows = state.sourcePreservingTranslations().filter { !isEarly || $0.life.isAnswered }
+            // Until the other hosts answer, build reservations only from rows that have seen a reply. Unanswered rows may be
+            // left over from a request that lost a collision. Their reservation would take the tuple from the connection
+            // that won, whose record may not have arrived yet.
+            let rows = state.translationsToReserve().filter { !isEarly || $0.life.isAnswered }
             entries += reservations(for: rows, in: Set(zones.keys), &batch)
             if !isEarly { entries += closedEntries(in: zoneOfPort, now: now) }
             var taken: Set<Tag> = []
@@ -219,12 +229,14 @@ extension ConnectionCollector {
     /// comes first, then connections that are answered, or may have been since their record was written.
     private func rank(of record: StoredRecord, mayBeAnswered: Bool) -> Int {
         let claim = state.record(EntryKey(owner: record.value.server, record.value.delivered))?.value
-        // Ignore the claim for a connection that is past its handshake. A claim outlasts the handshake that it was written for,
-        // and the server may have given the tuple to another client since.
+        // A claim tells only which of two colliding requests the server accepted, so ignore it for a TCP connection that is
+        // past its handshake. The claim outlasts that handshake, and the server's zone may have given the tuple to another
+        // client since.
         let isPastHandshake = record.value.phase == .open || record.value.phase == .closing
         if let claim, claim.isClaim, claim.claimant == record.value.claimant, !isPastHandshake { return 3 }
-        // Rank a reservation last if its NAT and its path name different servers. A crash may have lost its rows, and brought
-        // back the rows of an earlier connection to another server.
+        // Rank a reservation last if its DNAT names one server, but its recorded path leads to another. A crash may have
+        // lost its rows and brought back those of an earlier connection. The path is then that earlier connection's, and
+        // must not displace a real connection to that server.
         if record.value.label.isReservation, record.value.translated.destination != record.value.delivered.destination {
             return 0
         }
@@ -232,7 +244,8 @@ extension ConnectionCollector {
         return mayBeAnswered ? (mayHaveCollided(record) ? 1 : 2) : 0
     }
 
-    /// Whether a record is unanswered, and its tuple at the server belongs to an answered connection with another client tuple.
+    /// Whether a record's request may have lost a collision: it has had no reply, and an answered connection with another
+    /// client tuple has the same tuple at the server. A barrier must not assume that such a request was answered meanwhile.
     private func mayHaveCollided(_ record: StoredRecord) -> Bool {
         guard !record.value.phase.isAnswered,
             let holder = state.liveRecord(of: record.value.delivered.reversed, sentBy: record.value.server)
@@ -240,7 +253,8 @@ extension ConnectionCollector {
         return holder.value.phase.isAnswered && holder.key.tuple != record.key.tuple
     }
 
-    /// Whether a server's zone has given the tuple of a record's SYN to that record's owner.
+    /// Whether the server's zone has already accepted the SYN of a record that shows no reply yet: the zone has a server's
+    /// entry with the SYN's tuple and the record's claimant.
     private func hasServerEntry(of record: StoredRecord, in zone: UInt16?, now: UInt64) -> Bool {
         guard record.value.phase == .synSent, let zone,
             let entry = tracker.find(record.value.delivered, in: zone, now: now)
@@ -248,8 +262,9 @@ extension ConnectionCollector {
         return !entry.label.isClient && entry.label.claimant == record.value.claimant
     }
 
-    /// Whether a UDP session's lifetime has passed since its recorded last use. Other hosts keep the record for a while after the
-    /// session and its server's entry have expired.
+    /// Whether an answered UDP session has been idle for its whole lifetime, going by its record. Hosts keep a record for a
+    /// while after the session's entries have expired, so the record doesn't prove that the session still has its tuple at
+    /// the server.
     private func mayHaveExpired(_ record: StoredRecord, now: UInt64) -> Bool {
         record.value.phase == .answered && record.value.isOwnedByEntry
             && now >= record.used + UInt64(record.value.lifetimeSeconds) * 1_000_000_000
@@ -276,15 +291,24 @@ extension ConnectionCollector {
                 if rival.phase.isHalfOpen, !entry.phase.isHalfOpen { tracker.update(entry) }
                 return false
             }
-            // Keep the half-open entry. Only a SYN creates one, so the client has ended the recorded connection and begun
-            // another.
+            // Keep a half-open client's entry, and don't restore over it. Only a SYN creates such an entry, so the client
+            // has ended the recorded connection and is opening a new one with the same tuple, which the restore would break.
             if rival.tuple == entry.tuple, entry.tuple.ipProtocol == IPProtocol.tcp, rival.label.isClient,
                 rival.phase.isHalfOpen
             {
                 return false
             }
-            // While the cluster has no records (version 0.5.0), keep the client's entry. It is more accurate than a reservation
-            // made from rows, which were derived from that entry.
+            // Don't replace a TCP entry that has a lent SNAT port with the reservation of a connection whose SNAT port rows
+            // chose. The entry began with a SYN that those rows didn't translate, so the rows belong to an earlier
+            // connection, and their reservation would break the current one.
+            if rival.tuple == entry.tuple, entry.tuple.ipProtocol == IPProtocol.tcp, rival.label.hasLentPort,
+                entry.label.target == TrackingLabel.rowsTarget
+            {
+                return false
+            }
+            // A cluster in the format of version 0.5.0 has no records: sweeps copy clients' entries to rows, and a barrier
+            // builds reservations from those rows. Keep a client's entry that still exists, because it is more accurate than
+            // that copy.
             if entry.label.isClient, entry.label.isReservation, rival.label.isClient,
                 !view.withLock({ $0.scope.hasRecords })
             {
@@ -319,9 +343,11 @@ extension ConnectionCollector {
             let inner = fabric.topology.ports(of: router).first { !$0.path.isOutside }.flatMap { fabric.port($0.path) }
             let outside = fabric.port(PortPath(outsideOf: router, on: fabric.localHost))
             for row in rows {
-                // A finished connection gets no server's entry: the server's zone may have given its tuple to a connection that
-                // has no record yet.
-                let hasServerEntry = view.scope.hasRecords && !row.life.isFinished
+                // Reserve the tuple in the server's zone too, unless the connection is finished. The zone may have given a
+                // finished connection's tuple to a new connection that has no record yet, and the reservation would displace
+                // that one.
+                let keepsSource = row.original.source == row.reply.destination
+                let hasServerEntry = view.scope.hasRecords && !row.life.isFinished && keepsSource
                 for (zone, tenant) in hasServerEntry ? zoneOfAddress[row.reply.source] ?? [] : []
                 where tenant == .tenant(router.tenant) {
                     let (tuple, label) = (
@@ -329,8 +355,9 @@ extension ConnectionCollector {
                     )
                     entries.append(DatapathConnection(zone: zone, tuple, translated: tuple, label, used: row.life.used))
                 }
-                // Reserve nothing for an external client here, because only its next request tells which host it uses.
-                guard !row.life.isExternal, hasOtherClients || zoneOfAddress[row.original.source] != nil,
+                // Add no reservation in the client's zone for a connection to an announced VIP. Its requests may come in at
+                // any host, so the right zone is unknown until the next request arrives.
+                guard !row.life.isExternal, hasOtherClients && keepsSource || zoneOfAddress[row.original.source] != nil,
                     let start = Transit.isEntry(row.original.destination) ? outside : inner,
                     let port = batch.simulator.origin(of: row.original, routerPort: start),
                     let zone = view.scope.zones[fabric.tag(port)], zones.contains(zone),
@@ -341,6 +368,18 @@ extension ConnectionCollector {
             }
         }
         return entries
+    }
+
+    /// Adds reservations for the SNAT connections that rows own. They lack one if they began before the cluster was upgraded to
+    /// lent blocks. This also runs after a node's start, which may follow such an upgrade.
+    func addSNATReservations(now: UInt64) {
+        guard !mayLendPorts else { return }
+        withBatch(now) { batch in
+            guard batch.hasRows else { return }
+            let rows = state.translationsToReserve().filter { $0.original.source != $0.reply.destination }
+            for entry in reservations(for: rows, in: Set(batch.view.keys.keys), &batch) { tracker.add(entry, now: now) }
+            view.withLock { $0.lacksSNATReservations = false }
+        }
     }
 
     // MARK: - Flushes
@@ -381,8 +420,9 @@ extension ConnectionCollector {
         else {
             return
         }
-        // Answer a host only after the first table comparison with it. Records that this node wrote before it heard from that
-        // host get there in no other way.
+        // Answer a host only once this node has compared its tables with that host since starting. Only that comparison
+        // delivers the records that this node wrote before it heard from the host, so an earlier answer would let the host's
+        // barrier finish without them.
         let (ready, ports) = view.fabric.ports(
             askedBy: waiting.filter { replication.hasCompared(with: $0.peer) }, peers: view.peers)
         if ready.isEmpty { return }
@@ -402,8 +442,9 @@ extension ConnectionCollector {
                 let key = EntryKey(owner: batch.view.fabric.trackingID(of: port), entry.tuple)
                 seen.insert(.entry(key.tuple, sentBy: key.owner))
                 if record(of: entry, at: port, batch.view)?.value.phase == entry.phase { return }
-                // Also check the server in the stored record: an earlier connection with this tuple may have gone to one of
-                // `ports`.
+                // Also publish if the stored record names one of `ports` as its server, although the entry doesn't. That
+                // record is of an earlier connection with this tuple, and the barrier would restore it unless it is
+                // overwritten.
                 let peers = [entry.label.peer, state.record(key)?.value.label.peer ?? entry.label.peer]
                 if entry.label.isReservation || peers.contains(where: ports.contains) { publish(entry, &batch) }
                 if entry.phase == .closed, ports.contains(entry.label.peer) { batch.closedEntries.append(entry) }
@@ -415,9 +456,9 @@ extension ConnectionCollector {
 }
 
 extension Fabric {
-    /// The record requests that this host can answer, and the tunnel keys of their ports. A request waits until this host's
-    /// topology shows the port on the requesting host. Until then, this host may open connections to the port's old host, or be
-    /// that host.
+    /// Returns the requests from other hosts' barriers that this host can answer now, and the tunnel keys of their ports. A
+    /// request waits until this host's topology shows the port on the requesting host. Before that, this host may still open
+    /// connections to the port's old host, or be that old host, and the answer would miss those connections.
     func ports(askedBy requests: [RecordRequests.Received], peers: [String: PeerID]) -> (
         ready: [RecordRequests.Received], ports: Set<UInt32>
     ) {
@@ -425,8 +466,9 @@ extension Fabric {
         for request in requests {
             guard let host = peers.first(where: { $0.value == request.peer })?.key else { continue }
             let bound = topology.ports.bound(to: host).values.joined().compactMap { topology.ports[$0] }
-            // Leave out a router's outside port, unless its host has provider addresses: otherwise no other host has connections
-            // to that port.
+            // Leave out the requesting host's outside ports, unless the router has provider addresses on that host. Without
+            // those, only that host's own zones have connections to its outside port, so this host has no records to
+            // contribute.
             let keys = Set(
                 bound.filter { port in
                     !port.path.isOutside

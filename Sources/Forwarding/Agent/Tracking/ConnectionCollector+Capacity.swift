@@ -48,8 +48,9 @@ extension ConnectionCollector {
         if isChanged { post(.invalidate([TrackingScope.tag])) }
     }
 
-    /// Returns the tenants with room for fewer than `burst` connections in a quota (`counted`), and those with at most an eighth
-    /// of a quota left (`crowded`).
+    /// Returns the tenants that are near a connection quota. `counted` tenants have room for fewer than `burst` connections,
+    /// so the node must count each new one. `crowded` tenants have at most an eighth of a quota left, so their stale
+    /// connections are evicted.
     ///
     /// - Parameter assumingAllEntries: whether each tenant is also charged with all entries of the table.
     func tenantsNearQuotas(assumingAllEntries: Bool = false) -> (counted: Set<Tag>, crowded: Set<Tag>) {

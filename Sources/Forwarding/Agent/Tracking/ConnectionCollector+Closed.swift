@@ -6,9 +6,9 @@ import FlowTables
 import Simulation
 import Wire
 
-/// Moves the entries of closed TCP connections with a port that migrates. The kernel takes a retransmitted FIN for the second
-/// FIN, so one end of a closed connection may still have data to send. The records of these connections are written only for a
-/// barrier, and no packet looks them up.
+/// Lets closed TCP connections follow a migrating port to its new host. The kernel takes a retransmitted FIN for the other
+/// end's FIN, so a connection that counts as closed may still carry data, and need its entries. These connections get
+/// records only so that a barrier can restore the entries; no packet looks up those records.
 extension ConnectionCollector {
     /// The most closed TCP connections that one barrier restores. A busy server has many more, and restoring them all would delay
     /// its new connections.
@@ -48,20 +48,23 @@ extension ConnectionCollector {
         return ranked.sorted { $0.offset < $1.offset }.prefix(limit).map(\.element).reversed()
     }
 
-    /// - Parameter zones: by their ports' ``Fabric/trackingID(of:)``.
+    /// Builds the entries that a barrier restores for closed TCP connections.
+    ///
+    /// - Parameter zones: the zones being restored, by the ID that names their port in records.
     func closedEntries(in zones: [Tag: UInt16], now: UInt64) -> [DatapathConnection] {
         let records = state.records { key, record in
             record.traits.contains(.followsPort) && (zones[key.owner] != nil || zones[record.server] != nil)
         }
-        // Skip a closed connection if its client has since opened the same tuple at another edge, because that later connection
-        // may move to this zone.
+        // Skip a closed connection if its client has since opened the same tuple at another edge. That later connection may
+        // fail over to this zone's port, where the old entry would send its packets to the old server.
         let current = records.filter { record in
             guard let rival = state.rival(of: record), rival.key.tuple == record.key.tuple else { return true }
             return rival.used < record.used
         }
         return current.sorted { $0.used > $1.used }.flatMap { stored in
             var record = stored
-            // A record's time of last use is rarely replicated, so count the restored entry as used now.
+            // Count the restored entry as used now. The record's time of last use is rarely replicated, so it may be too
+            // old, and would make the entry expire early.
             record.used = now
             return [
                 zones[record.key.owner].map { DatapathConnection(client: record, in: $0) },

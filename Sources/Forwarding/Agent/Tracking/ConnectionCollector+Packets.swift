@@ -21,13 +21,14 @@ extension ConnectionCollector {
         return tracker.add(reservation, now: now)
     }
 
-    /// Updates a reservation and its record when a request takes another next hop, and so may reach another server.
+    /// Updates a reservation and its record when the client sends a request to another destination MAC. The record's path is
+    /// simulated from the MACs in the label, so it could otherwise name the wrong server.
     func redirectReservation(of request: FlowKey, in zone: UInt16, now: UInt64) {
         guard var entry = tracker.find(request.tuple, in: zone, now: now), entry.label.isReservation,
             entry.label.isClient, entry.tuple == request.tuple, entry.label.nextHopMAC != request.etherDestination
         else { return }
         (entry.label.clientMAC, entry.label.nextHopMAC) = (request.etherSource, request.etherDestination)
-        // Remove the entry and add it again, because an update wouldn't change the MACs in its label.
+        // Remove the entry and add it again, because `tracker.update` can't change the MACs that a label stores.
         tracker.remove(entry)
         tracker.add(entry, now: now)
         withBatch(now) { publish(entry, &$0) }
@@ -49,7 +50,9 @@ extension ConnectionCollector {
             $0.key.owner == port ? DatapathConnection(client: $0, in: zone) : DatapathConnection(server: $0, in: zone)
         }
         if var entry = tracker.find(tuple, in: zone, now: now) {
-            // Update the entry only for an ACK without RST, because a reset outside the TCP window may be forged.
+            // The entry exists, so conntrack may have rejected this segment as outside the TCP window. An update makes the
+            // entry accept any sequence number. Do that only for an ACK without RST, or a forged reset could end the
+            // connection.
             if !pass.isRepeated, key.tcpFlags & (TCPFlags.ack | TCPFlags.rst) == TCPFlags.ack, !entry.phase.hasEnded {
                 if entry.phase.isHalfOpen { entry.phase = .open }
                 tracker.update(entry)
@@ -68,8 +71,9 @@ extension ConnectionCollector {
         return tracker.add(wanted, now: now)
     }
 
-    /// Adds the reservation for a reply that a host with an earlier version has sent without applying NAT. Returns whether rows
-    /// know the connection, and a reservation was added.
+    /// Adds a missing reservation to a client's zone, built from the translation row that a reply matches. A host with an
+    /// earlier version may send a reply without applying NAT, and such a reply is delivered only if the client's zone has an
+    /// entry for it. Returns whether a reservation was added.
     func reserve(forReply tuple: ConnectionTuple, in zone: UInt16, now: UInt64) -> Bool {
         withBatch(now) { batch in
             let rows = batch.view.fabric.routers.filter { $0.translation >= 0 }.compactMap {
@@ -81,8 +85,9 @@ extension ConnectionCollector {
         }
     }
 
-    /// Removes a server's entry that names an earlier claimant, and rebuilds it from the current record. Committing the request
-    /// wouldn't be enough: a datagram doesn't tell that its session was answered, and conntrack creates no entry for a FIN.
+    /// Removes a server's entry that an earlier connection has left behind, and rebuilds it from the current connection's
+    /// record if that is answered. Letting the request commit a new entry wouldn't be enough: a UDP entry would begin as
+    /// unanswered and expire too soon, and conntrack creates no entry for a FIN.
     func replaceServerEntry(_ request: ConnectionTuple, in zone: UInt16, now: UInt64) {
         tracker.find(request, in: zone, now: now).map(tracker.remove)
         guard let server = view.withLock({ view in view.port(zone).map(view.fabric.trackingID(of:)) }),
@@ -111,14 +116,14 @@ extension ConnectionCollector {
         tracker.add(answered, now: now)
     }
 
-    /// Ends a client's entry whose server has changed, or hands it to rows.
+    /// Removes a client's entry that can no longer carry its connection, or hands the connection to rows if `keepingConnection`.
     func release(_ tuple: ConnectionTuple, in zone: UInt16, keepingConnection: Bool, now: UInt64) {
         guard var entry = tracker.find(tuple, in: zone, now: now), entry.label.isClient, !entry.label.isReservation
         else {
             return
         }
-        // Treat an ended entry as still alive: the current packet may be the FIN or reset that ended it, and rows must translate
-        // that packet as the entry did.
+        // Hand an ended entry over as if it were still alive, because `handOver` would only remove it. The current packet
+        // may be the FIN or reset whose lookup ended the entry, and it still needs rows that translate it as the entry did.
         if entry.phase.hasEnded { entry.phase = entry.phase == .closed ? .closing : .open }
         withBatch(now) { keepingConnection ? handOver(entry, &$0) : remove(entry, &$0) }
     }
@@ -140,8 +145,9 @@ extension ConnectionCollector {
                     entry.label.peer == serverKey, batch.view.fabric.isPublished(entry.tuple, at: owner) == isPublished
                 else { continue }
                 let known = record(of: entry, at: owner, batch.view)
-                // An answered connection hasn't collided; the server's entry is outdated. Publish the record, which corrects that
-                // entry.
+                // An answered connection must keep its source port. Unless it has a successor, its request was returned only
+                // because the server's entry is outdated. Drop this request, and publish the record, so that the server's
+                // host replaces that entry when the next request arrives.
                 if entry.phase.isAnswered, !request.isSYN, known.flatMap(state.successor) == nil {
                     publish(entry, &batch)
                     return nil
@@ -160,8 +166,9 @@ extension ConnectionCollector {
         }
     }
 
-    /// Handles a SYN that the server's zone returned as a collision, although its client only reconnected with the same tuple by
-    /// another edge: sends the new record to the server's host. Returns whether to resend the SYN, whose TTL bounds the attempts.
+    /// Handles a returned SYN whose client has only reconnected with the same tuple by another edge. The server's entry
+    /// still names the old edge, so the SYN looked like a collision. Sends the new record to the server's host, which can
+    /// then replace that entry. Returns whether to resend the SYN; each resend lowers its TTL, which limits the attempts.
     func publishesReconnect(_ entry: DatapathConnection, as request: FlowKey, serverKey: UInt32, _ batch: inout Batch)
         -> Bool
     {

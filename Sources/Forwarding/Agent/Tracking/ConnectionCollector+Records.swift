@@ -33,7 +33,8 @@ extension ConnectionCollector {
         return record.label.isReservation ? seconds + seconds / 4 : seconds
     }
 
-    /// A reservation with the phase and last use of its rows. The reservation itself sees only requests.
+    /// Returns a copy of a reservation with the phase and last use of its connection's rows. The reservation's own values are
+    /// unreliable, because it sees only requests.
     func followingRows(_ entry: DatapathConnection, at port: PortIndex, _ batch: inout Batch) -> DatapathConnection {
         entry.following(lifeOfRows(entry, at: port, &batch))
     }
@@ -52,9 +53,10 @@ extension ConnectionCollector {
         }
         let row = rows?.first { if case .translation = $0 { true } else { false } } ?? rows?.last
         guard let row, let life = state.life(of: row, now: batch.now) else { return nil }
-        let isTranslatedByRows = if case .translation(let use) = row { !use.isLent } else { false }
-        // Unconfirmed replies pass the reservation but not the rows, so mark the rows as answered here. For TCP, the client's ACK
-        // implies a SYN-ACK. For UDP, nothing reveals a reply, so assume that there was one.
+        let isTranslatedByRows = if case .translation = row { !entry.label.hasLentPort } else { false }
+        // Unconfirmed replies are forwarded without rows, so the rows would stay unanswered and expire early. Mark them as
+        // answered here. For TCP, the client's ACK proves that a SYN-ACK came. For UDP, nothing reveals a reply, so assume
+        // one if replies can come in by several edges.
         let hasSYNACK = life.phase == .opening && !life.awaitsPacket(isReturn: false)
         let mayHaveReply = life.phase == .unanswered && hasSeveralExits && !entry.label.isDNS
         if !isTranslatedByRows, hasSYNACK || mayHaveReply {
@@ -63,8 +65,9 @@ extension ConnectionCollector {
                 _ = state.learn(reply, now: life.used, newEntries: &batch.entries)
             }
         }
-        // Keep the rows alive while the reservation is in use. After a hand-over, the server's entry may still carry the replies,
-        // which then pass the reservation but not the rows.
+        // Renew the rows if the reservation has seen later packets than they have. After a hand-over, the server's entry
+        // stays, so its flow may forward replies without using rows. The rows would then expire while the server is still
+        // sending.
         if renewsRows, !life.isFinished, entry.used > life.used + Self.rowLagNanoseconds {
             state.keepAlive(rows ?? [], used: entry.used, newEntries: &batch.entries)
         }
@@ -82,8 +85,9 @@ extension ConnectionCollector {
     /// - Parameter isStream: whether a UDP session has just proved to be more than a single exchange.
     func publish(_ found: DatapathConnection, isStream: Bool = false, _ batch: inout Batch) {
         let (view, fabric) = (batch.view, batch.view.fabric)
-        // Publish nothing from a zone that a barrier is restoring. It has only copies of records, or entries committed just after
-        // a flush.
+        // Publish nothing from a zone that a barrier is restoring. Its entries are either copies of records, or were
+        // committed just after a flush, perhaps with another NAT choice. Publishing those would overwrite the records being
+        // restored.
         guard view.scope.hasRecords, batch.hasRows || !found.label.isReservation, let port = view.port(found.zone),
             !state.isRestoring(fabric.ports[Int(port.value)].tunnelKey)
         else { return }
@@ -92,7 +96,8 @@ extension ConnectionCollector {
         let key = EntryKey(owner: fabric.trackingID(of: port), entry.tuple)
         if entry.phase.hasEnded {
             guard let known = state.record(key) else { return }
-            // End the record, unless it already describes this ended entry: a barrier may still need that record.
+            // End the record, unless it already shows this entry as ended. `publishClosed` writes such records for a
+            // migrating port, and ending one would keep the barrier on the port's new host from restoring the entry.
             let isCurrent = known.value.phase == entry.phase && entry.isCopied(by: known.value)
             if !isCurrent { end(known, &batch) }
             return
@@ -107,8 +112,9 @@ extension ConnectionCollector {
         switch entry.route(from: port, &batch.simulator) {
         case .delivered(let path):
             record = makeRecord(of: entry, at: port, path, view)
-            // If the path has changed, remove a connection that it now denies. A firewall that was added later treats the
-            // connection as new.
+            // The connection's path has changed, so simulate a request with only the rows of the recorded path. A firewall
+            // that was added since has no row, and treats the request as a new connection. Remove the entry if the request
+            // is denied.
             if let known, known.value.path != record?.path, !entry.label.isReservation,
                 batch.simulator.isFiltered(entry.tuple, entry.label, from: port, knowing: known.rows)
             {
@@ -152,6 +158,8 @@ extension ConnectionCollector {
         _ = state.publish(key, claim, used: batch.now, newEntries: &batch.entries)
     }
 
+    /// Builds the record of a client's entry.
+    ///
     /// - Parameter path: `nil` if the connection's path is unknown for now. The record then has only what the entry tells.
     func makeRecord(of entry: DatapathConnection, at port: PortIndex, _ path: Simulator.EntryPath?, _ view: View)
         -> EntryRecord
@@ -243,7 +251,8 @@ extension ConnectionCollector {
         {
             return remove(entry, &batch)
         }
-        // Hand an unanswered UDP session over as answered, because its first reply may bypass the rows.
+        // Hand an unanswered UDP session over as answered, because the rows may never see a reply: the server's entry stays as it
+        // is, so the server's flow may still forward replies without using rows.
         record?.phase = entry.phase == .unanswered ? .answered : entry.phase
         guard let record, adopt(EntryKey(owner: batch.view.fabric.trackingID(of: port), entry.tuple), record, &batch)
         else { return remove(entry, &batch) }
@@ -326,8 +335,9 @@ extension ConnectionCollector {
                     publish(entry, &batch)
                 }
             }
-            // The client's port may have moved to this host and got no zone. With no entry to hand over, make the rows from the
-            // record.
+            // No zone had an entry to hand over. If the client's port has moved to this host and got no zone, no barrier
+            // will ever restore that entry. Make the rows from the record instead, so that the connection continues on the
+            // slow path.
             guard found.isEmpty, query.handsOver, let record = state.liveRecord(of: query.tuple, sentBy: query.sender),
                 record.value.isOwnedByEntry,
                 query.hints.contains(where: { batch.view.hasPortWithoutZone($0.port, record.key.owner) })
@@ -355,7 +365,7 @@ extension ConnectionCollector {
 }
 
 extension ConnectionCollector.Batch {
-    /// Has the batch's rows and records reach a server's host ahead of the next packet.
+    /// Marks a server's host as urgent, so that the batch's rows and records are sent there before the connection's next packet.
     mutating func sendFirst(toHostOf serverKey: UInt32) {
         let fabric = view.fabric
         guard let server = fabric.port(ofKey: serverKey), case let host = fabric.ports[Int(server.value)].host,
@@ -390,7 +400,7 @@ extension DatapathConnection {
         if !label.isReservation { phase = record.value.phase }
     }
 
-    /// The reservation as its rows describe it.
+    /// Returns a copy of this reservation with the phase and last use of its rows. Without rows, it counts as unanswered.
     func following(_ life: ConnectionLife?) -> DatapathConnection {
         var current = self
         current.phase = life?.trackingPhase ?? (tuple.ipProtocol == IPProtocol.tcp ? .synSent : .unanswered)
@@ -402,19 +412,20 @@ extension DatapathConnection {
         (translated, label.peer, label.target) == (record.translated, record.label.peer, record.label.target)
     }
 
-    /// Whether the entry is that of a record's connection, and not of a later one with the same tuples.
+    /// Whether this client's entry belongs to the record's connection, and not to a later one with the same tuples. A
+    /// half-open entry whose record is past the handshake must have come from a new SYN.
     func continues(_ record: StoredRecord) -> Bool {
         label.isClient && tuple == record.key.tuple && isCopied(by: record.value) && !record.value.phase.hasEnded
             && (!phase.isHalfOpen || record.value.phase.isHalfOpen)
     }
 
-    /// An answered DNS query isn't worth a record.
+    /// Whether the entry is a DNS query that has been answered. No more packets follow, so it needs no record.
     var isFinishedQuery: Bool { label.isDNS && phase.isAnswered && !label.isReservation }
 
-    /// Whether the label's target matches the entry's NAT. They differ if two threads committed different servers at once,
+    /// Whether the label's target matches the entry's DNAT. They differ if two threads committed different servers at once,
     /// because the first commit sets the NAT, and the last sets the label.
     var isConsistent: Bool {
-        label.target == 0 || label.hasLentPort
+        label.target.isMultiple(of: 2)
             || label.target == TrackingLabel.hash(ofTarget: translated.destination, port: translated.destinationPort)
     }
 }

@@ -17,14 +17,17 @@ extension ConnectionCollector {
 
     func sweep(_ requested: TrackerSweep, _ progress: inout Progress, now: UInt64) {
         progress.nextSweep = now &+ Self.sweepInterval
-        // Quotas count records. Single UDP exchanges need one only if the table has enough entries to reach a quota.
+        // A UDP session with a single exchange normally gets no record, but quotas count records, so it would escape them.
+        // Find the tenants that would be near a quota if all entries in the table were theirs, and record all their
+        // sessions.
         let near = tenantsNearQuotas(assumingAllEntries: true).counted
         let scope = near.isSubset(of: progress.fullyRecorded) ? requested : .all
-        // Drop tenants from `fullyRecorded` only at reviews. Otherwise a tenant near the threshold would force a review each time
-        // it re-entered the set.
+        // `fullyRecorded` has the tenants so near a quota that all their sessions get records. Adding a tenant forces a review,
+        // so remove tenants only at reviews, or one that hovers at the threshold would force many.
         let withQuotas = requested == .all ? near : near.union(progress.fullyRecorded)
         progress.fullyRecorded = withQuotas
         var (seen, count): (Set<Tag>, UInt64) = ([], 0)
+        var connectionsByBlock: [LentBlock: Int] = [:]
         let activity = activity()
         withBatch(now) { batch in
             // Skip the dump if the last one found nothing and there was no activity since. Even an empty kernel table takes
@@ -41,8 +44,9 @@ extension ConnectionCollector {
                     return
                 }
                 if entry.label.isReservation, !batch.hasRows { return }
-                // Skip a reservation without recent packets until it counts as idle. Checking its rows costs simulations, and
-                // would find nothing new.
+                // Checking a reservation against its rows costs simulations, and finds nothing new if no packet has passed
+                // for a few seconds. Skip the reservation until it counts as idle, when `enforceLifetime` may have to park
+                // it.
                 if scope == .active, entry.label.isReservation, now > entry.used + 2 * Self.refreshInterval,
                     !entry.isIdle(now: now)
                 {
@@ -55,15 +59,17 @@ extension ConnectionCollector {
                 }
                 let key = EntryKey(owner: batch.view.fabric.trackingID(of: port), entry.tuple)
                 let name = Tag.entry(key.tuple, sentBy: key.owner)
-                if scope == .all { seen.insert(name) }
+                if scope == .all {
+                    seen.insert(name)
+                    if let block = block(of: entry) { connectionsByBlock[block, default: 0] += 1 }
+                }
                 let known = state.record(key).flatMap { $0.value.phase.hasEnded ? nil : $0 }
                 let isSession = entry.tuple.ipProtocol == IPProtocol.udp && !entry.label.isDNS
                 if isSession, known?.value.isStream != true, progress.provesStream(name, used: entry.used) {
                     publish(entry, isStream: true, &batch)
-                } else if let known, batch.hasRows, entry.isCopied(by: known.value), state.hasLostLoan(key, known.value)
-                {
-                    // The connection's loan has ended, so hand it over to rows. Otherwise one idle connection would keep the
-                    // loan's whole range of SNAT ports from other clients.
+                } else if scope == .all, batch.hasRows, hasLostLentPort(entry, known) {
+                    // The connection's block or loan has ended, so hand it to rows, which hold only its own SNAT port. Otherwise
+                    // one idle connection would keep all ports of its block from other clients.
                     handOver(entry, &batch)
                 } else if let known {
                     if scope == .all || !entry.isCopied(by: known.value) || known.value.phase != entry.phase
@@ -80,6 +86,7 @@ extension ConnectionCollector {
                     publish(entry, &batch)
                 }
             }
+            if requested == .all, batch.hasReadTable { reviewBlocks(connectionsByBlock, &batch) }
             progress.emptyAt[scope] = batch.hasReadTable && count == 0 ? activity : nil
         }
         guard scope == .all else { return }
@@ -93,8 +100,35 @@ extension ConnectionCollector {
         endVanished(except: seen, now: now)
     }
 
-    /// Whether a client's next packet may come in by another virtual port. No barrier precedes that move, so even the client's
-    /// single UDP exchanges need records.
+    private func block(of entry: DatapathConnection) -> LentBlock? {
+        guard TrackingLabel.isBlock(target: entry.label.target) else { return nil }
+        return state.block(withTarget: entry.label.target, translated: entry.translated)
+    }
+
+    /// Whether an entry owns a connection whose block or loan has ended.
+    private func hasLostLentPort(_ entry: DatapathConnection, _ record: StoredRecord?) -> Bool {
+        guard entry.label.hasLentPort, !entry.label.isReservation else { return false }
+        if TrackingLabel.isBlock(target: entry.label.target) { return block(of: entry) == nil }
+        return record.map { entry.isCopied(by: $0.value) && state.hasLostLoan($0) } == true
+    }
+
+    /// Frees SNAT ports for other clients: a lent block that is much larger than its client needs takes no more connections,
+    /// and so expires. A block of the smallest size is renewed while it has connections, unless ports are scarce, because
+    /// its client would only need another block.
+    private func reviewBlocks(_ connectionsByBlock: [LentBlock: Int], _ batch: inout Batch) {
+        for (block, count) in connectionsByBlock.sorted(by: { $0.key.digest < $1.key.digest }) {
+            state.keepSmallBlock(block, now: batch.now, newEntries: &batch.entries)
+            if block.isOversized(forConnections: count),
+                state.closeBlock(block, now: batch.now, newEntries: &batch.entries)
+            {
+                batch.news.insert(block.borrowerTag)
+            }
+        }
+    }
+
+    /// Whether the client's next packet may come in by another virtual port, as when an outside client fails over to another
+    /// edge. Unlike a migration, that move has no barrier that asks for records first, so even the client's single UDP
+    /// exchanges need records in advance.
     private func mayClientMove(_ entry: DatapathConnection, from port: PortIndex, _ batch: inout Batch) -> Bool {
         let fabric = batch.view.fabric
         let record = fabric.ports[Int(port.value)]
@@ -112,8 +146,9 @@ extension ConnectionCollector {
         let isReservation = entry.label.isClient && entry.label.isReservation
         let life = isReservation ? lifeOfRows(entry, at: port, renewsRows: true, &batch) : nil
         var current = isReservation ? entry.following(life) : entry
-        // A server's entry must keep the tuple as long as the connection's owner does, so count the record's last use too. The
-        // server's entry sees neither fragments nor restores of the client's entry.
+        // For a server's UDP entry, count the record's last use too. Fragments and restores renew the session at its client
+        // without touching this entry. The entry could otherwise expire first, and the zone could give its tuple to another
+        // client while the session still uses it.
         if !entry.label.isClient, entry.tuple.ipProtocol == IPProtocol.udp,
             let record = state.liveRecord(of: entry.tuple.reversed, sentBy: batch.view.fabric.trackingID(of: port))
         {
@@ -121,7 +156,8 @@ extension ConnectionCollector {
             current.used = max(entry.used, min(batch.now, record.used + lag))
             if record.value.label.isReservation, record.value.phase == .answered { current.phase = .answered }
         }
-        // A reservation lasts as long as its rows, also after the second FIN, when segments may still be repeated.
+        // A reservation with rows has no lifetime of its own. It stays until the rows expire or are reset, even after both
+        // FINs, because retransmitted segments still need its tuples.
         let lifetime = life == nil ? lifetime(of: current, for: batch.view.owner(of: entry, at: port)) : .max / 2
         if batch.now > current.used + lifetime || life?.phase == .closed {
             remove(entry, &batch)
@@ -161,7 +197,7 @@ extension ConnectionCollector {
         }
     }
 
-    /// Whether a record is that of a reservation whose connection goes on by its rows.
+    /// Whether a record describes a reservation whose rows all still exist, and haven't seen the connection end.
     func isKeptByRows(_ record: StoredRecord, now: UInt64) -> Bool {
         record.value.label.isReservation && record.rows.allSatisfy { state.life(of: $0, now: now)?.isFinished == false }
     }

@@ -9,7 +9,8 @@ import Wire
 /// Takeover, the only case in which a host writes another host's record: the client has moved to a port on this host, and the
 /// owner's host doesn't reply.
 extension ConnectionCollector {
-    /// Hands a connection to rows in place of its owner's host.
+    /// Makes a connection's rows from its record, and republishes the record as a reservation written by this host. The
+    /// client's packets can then pass here, although the host that has the client's entry doesn't reply.
     func takeOver(_ key: EntryKey, now: UInt64) {
         guard var record = state.record(key)?.value, record.isOwnedByEntry else { return }
         withBatch(now) { batch in
@@ -51,9 +52,9 @@ extension ConnectionCollector {
         }
     }
 
-    /// Removes the entry of a closed TCP connection when its client opens the same tuple at another edge. If that successor moved
-    /// here, the old entry would send its packets to the old server. The successor's SYN is proof enough, because conntrack also
-    /// replaces a closed entry on a SYN.
+    /// Removes the entry of a closed TCP connection when its client opens the same tuple at another edge. If the new
+    /// connection later failed over to this edge, the old entry would send its packets to the old server. The new connection
+    /// needn't be answered first, because conntrack itself also replaces a closed entry on a mere SYN.
     func removeClosedPredecessors(of opened: [EntryKey], now: UInt64) {
         if opened.isEmpty { return }
         let view = view.withLock { $0 }
@@ -71,8 +72,9 @@ extension ConnectionCollector {
             }
         }
         for key in opened {
-            // Look only in the zones of edges that can replace the successor's edge. An equal tuple elsewhere proves nothing:
-            // other tenants can use the VIP's address, in their networks or on other hosts.
+            // Look only in the zones of edges to which the new connection can fail over. In any other zone, an equal tuple
+            // may be an unrelated connection, because other tenants can use the VIP's address in their networks or on other
+            // hosts.
             var zones = zonesByPeer[key.owner, default: []]
             if let edge = outsideByPeer[key.owner], view.fabric.isExternal(key.tuple, at: edge.port) {
                 zones.append(edge.zone)
@@ -86,8 +88,9 @@ extension ConnectionCollector {
         }
     }
 
-    /// Whether an unanswered entry continues a UDP session that got its replies at another edge. The entry must then count as
-    /// answered, or it would expire too soon.
+    /// Whether an unanswered UDP entry belongs to a session that another edge's record shows as answered. The client's
+    /// datagrams have moved to this edge, but the replies may not have. The entry must then count as answered, or it would
+    /// expire after the short lifetime of an unanswered session.
     func wasAnsweredElsewhere(_ entry: DatapathConnection, _ key: EntryKey, _ record: EntryRecord) -> Bool {
         guard entry.phase == .unanswered, !entry.label.isDNS, entry.tuple == record.delivered,
             let row = record.path.rows(after: key.tuple).first,
@@ -109,8 +112,8 @@ extension ConnectionCollector {
             tracker.update(reservation)
             return true
         }
-        // The connection that was taken over has ended, so remove its entry. An entry that was used after the record belongs to a
-        // later connection, and stays.
+        // The rows from the takeover are finished or gone, so the connection has ended, and its entry here must go too. But
+        // keep an entry that had a packet after the record's last use: it belongs to a later connection with the same tuple.
         guard entry.used <= known.used else { return false }
         remove(entry, &batch)
         return true

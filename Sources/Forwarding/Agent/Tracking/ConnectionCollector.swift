@@ -27,7 +27,7 @@ import Wire
 /// Lock order: `progress`, then `view`, then the locks of ``StateTable`` and the tracker, none of which calls back. Packet
 /// threads never take `progress`, because a sweep holds that lock for long. The next sweep reconciles what they write meanwhile.
 package final class ConnectionCollector: Sendable {
-    /// Time between steps, nanoseconds.
+    /// Nanoseconds between the collector's periodic runs, each a call of ``step(now:)``.
     package static let stepInterval: UInt64 = 100_000_000
     /// Nanoseconds after a topology change until all flows are assumed to be updated, unless ``settle()`` reports that earlier.
     private static let settlingTime: UInt64 = 500_000_000
@@ -64,6 +64,10 @@ package final class ConnectionCollector: Sendable {
         var trustsOwnRecords = false
         var settledAt: UInt64 = 0
         var needsReview = false
+        /// Whether connections that rows translate by SNAT may still lack reservations, as after the cluster's upgrade to
+        /// lent blocks. No SNAT ports are lent meanwhile, because a zone could give such a connection's tuple to a new
+        /// entry.
+        var lacksSNATReservations = false
 
         var isIdle: Bool { keys.isEmpty && departed.isEmpty }
         var host: Tag { .host(fabric.localHost) }
@@ -80,19 +84,21 @@ package final class ConnectionCollector: Sendable {
         var nextReview: UInt64 = 0
         var nextEviction: UInt64 = 0
         var nextQuotaEviction: UInt64 = 0
-        /// Connections without a record that the last sweep found. They get one if they outlive the next step.
+        /// Answered TCP connections and reservations that the last sweep found without a record. They get one only if they
+        /// are still open at the next ``step(now:)``, so that short connections cost no replication.
         var young: [DatapathConnection] = []
         /// When a sweep first saw each UDP session in use that hasn't proved to be a stream.
         var firstUse: [Tag: UInt64] = [:]
         /// The tenants so close to a quota that the last sweep wrote records even for their single UDP exchanges.
         var fullyRecorded: Set<Tag> = []
         var barriers: [Barrier] = []
-        /// For each kind of sweep, the value of `activity` before its last run, if that run found no entry. The sweep is skipped
-        /// until the value changes.
+        /// For each kind of sweep whose last run found no entry, the datapath's activity counter before that run. The sweep is
+        /// skipped until the counter changes.
         var emptyAt: [TrackerSweep: UInt64] = [:]
     }
 
-    /// One round of work on a snapshot of the view. Collects the state changes to replicate, and the tags of flows to invalidate.
+    /// One round of the collector's work, on a snapshot of the topology and zones. Collects the state changes to replicate, and
+    /// the tags of flows to invalidate.
     struct Batch: ~Copyable {
         let view: View
         let now: UInt64
@@ -107,7 +113,7 @@ package final class ConnectionCollector: Sendable {
         var claims = 0
         /// Whether a dump of the conntrack table has completed without an error.
         var hasReadTable = false
-        /// Clients' entries of closed TCP connections, collected for ``publishClosed(sharedBy:_:)``.
+        /// Clients' entries of closed TCP connections whose client or server is migrating. The most recent ones get records.
         var closedEntries: [DatapathConnection] = []
         var hasFailoverPeers: [PortIndex: Bool] = [:]
     }
@@ -136,6 +142,7 @@ package final class ConnectionCollector: Sendable {
     }
 
     var isIdle: Bool { view.withLock { $0.isIdle } }
+    var mayLendPorts: Bool { view.withLock { !$0.lacksSNATReservations } }
     package var counters: BarrierCounters { counted.withLock { $0 } }
 
     /// Applies a new topology and tracking scope, and closes the zones that a barrier must restore. Call this before any flow
@@ -153,6 +160,7 @@ package final class ConnectionCollector: Sendable {
             (view.fabric, view.scope, view.replication, view.peers) = (fabric, scope, replication, peers)
             view.settledAt = now + Self.settlingTime
             view.needsReview = view.needsReview || scope.hasRecords != old.scope.hasRecords
+            view.lacksSNATReservations = view.lacksSNATReservations || scope.lendsBlocks && !old.scope.lendsBlocks
             return old
         }
         state.setLocalHost(.host(fabric.localHost))
@@ -175,8 +183,8 @@ package final class ConnectionCollector: Sendable {
             view.unusedPorts.subtract(keys.values)
             if !closed.isEmpty { view.trustsOwnRecords = isStart }
             view.closed.formUnion(closed.keys)
-            // Set the gate under the `view` lock, which a finishing barrier also takes, so that it can't open a zone that was
-            // just closed again.
+            // Mark the zones as being restored while holding the `view` lock. A finishing barrier takes that lock too, so it
+            // can't open a zone that was just closed again.
             state.changeGates { $0.restoring = $0.restoring.union(closed.values).intersection(keys.values) }
         }
         // Start counting the connections of tenants near a quota now, because a low quota must hold from the first packet on.
@@ -207,13 +215,14 @@ package final class ConnectionCollector: Sendable {
     /// Has the next sweep check all entries, because servers may have been removed.
     package func requestReview() { view.withLock { $0.needsReview = true } }
 
-    /// Returns the time of the next step.
+    /// Does the periodic work that is due: barriers, sweeps and evictions. Returns the time at which to call it again.
     @discardableResult
     package func step(now: UInt64) -> UInt64 {
         progress.withLock { progress in
             if view.withLock({ now >= $0.settledAt }) {
                 releaseDeparted(now: now)
                 answerRecordRequests(now: now)
+                addSNATReservations(now: now)
             }
             noticeFlush(now: now)
             let deadline = advanceBarriers(&progress, now: now)
@@ -236,7 +245,8 @@ package final class ConnectionCollector: Sendable {
 
     /// Writes the records of this host's connections now, without waiting for a sweep.
     ///
-    /// - Parameter isLast: whether the table may end with the node. DNS queries that wait for their reply then get records too.
+    /// - Parameter isLast: whether the node is stopping, and may lose its conntrack table. DNS queries that wait for their reply
+    ///   then get records too.
     package func collectAll(isLast: Bool = false, now: UInt64) {
         progress.withLock { _ in
             withBatch(now) { batch in
@@ -264,8 +274,9 @@ package final class ConnectionCollector: Sendable {
                     guard let port = before.port(entry.zone), entry.mayBeEnded(by: ended, addresses, at: port, fabric)
                     else { return }
                     guard entry.label.isClient else { return remove(entry, &batch) }
-                    // Prefer a record made from the entry's current path. The stored record may describe an earlier connection to
-                    // another server, which the endings don't cover.
+                    // A record lists the addresses on the entry's path, which tell whether it uses a removed workload.
+                    // Prefer one made by simulating the entry now. The stored record may be of an earlier connection to
+                    // another server, and the entry would then survive its own server's removal.
                     var record = makeRecord(of: entry, at: port, nil, before)
                     if case .delivered(let path) = entry.route(from: port, &simulator) {
                         record = makeRecord(of: entry, at: port, path, before)
@@ -280,8 +291,9 @@ package final class ConnectionCollector: Sendable {
                     } else if record.path.rows(after: entry.tuple).contains(where: {
                         ended.ends($0.tuple, server: $0.server, in: $0.zone)
                     }) {
-                        // The connection survives, but an ending also matches its rows and its server's entry, which can't tell
-                        // two workloads with one address apart. Publish its record, so that they can be rebuilt.
+                        // This connection belongs to another workload with the removed workload's address, so it goes on.
+                        // But the ending also deletes its rows and its server's entry, which know only the address. Publish
+                        // the record, so that they can be rebuilt.
                         publish(entry, &batch)
                     }
                 }
@@ -326,8 +338,8 @@ extension DatapathConnection {
         if endings.ends(tuple, server: translated.destination, in: fabric.device(of: port)) { return true }
         guard label.isClient else { return false }
         if [nil, tuple.source, translated.destination].contains(where: addresses.contains) { return true }
-        // Behind a floating IP, the server's address differs from the entry's destination. Unless the server's port owns that
-        // destination, only a simulation can tell whether the entry has ended.
+        // Neither of the entry's addresses has an ending, but its destination may be a floating IP of a removed server.
+        // Unless the server's port owns that destination itself, only a simulation can tell the server's real address.
         guard let server = fabric.port(ofKey: label.peer) else { return !label.isReservation }
         return !fabric.owns(fabric.ports[Int(server.value)], translated.destination)
     }

@@ -9,14 +9,16 @@ import Wire
 
 /// Handles collisions: requests whose tuple may already belong to another connection at the server.
 extension PacketThread {
-    /// Has the server's zone reserve the tuple of the last simulated datagram, if that begins a session in fragments.
+    /// Reserves the tuple of a new UDP session in the server's zone, if the last simulated datagram is fragmented. Fragments
+    /// bypass conntrack, so the zone wouldn't otherwise notice another client with the same tuple. For a remote server, a
+    /// mark in the tunnel key asks its host to reserve the tuple.
     ///
-    /// - Returns: false if another connection has its source port. Simulate again.
+    /// - Returns: false if another connection has the source port. The caller must then simulate again, to choose another.
     func reserveFragmentsAtServer() -> Bool {
         guard simulator.isFragmentedDatagram, let row = simulator.verdict.pathRows.first else { return true }
         let begins = simulator.verdict.beginsConnection
-        // Request the server's reservation again while the session is young and unanswered, because its first datagram may have
-        // been lost.
+        // The datagram that first asked the server's host for the reservation may have been lost. So ask again with each
+        // fragmented datagram, until the session gets a reply or is older than `youngSessionNanoseconds`.
         let isYoung = state.life(of: row, now: now).map {
             !$0.isAnswered && now < $0.created + AgentLimits.youngSessionNanoseconds
         }
@@ -33,7 +35,8 @@ extension PacketThread {
         return false
     }
 
-    /// Returns false if another connection has the tuple. Refuses the last simulated packet if the table has no room.
+    /// Adds a reservation to a local server's zone. Returns false if another connection has the tuple. Drops the last simulated
+    /// packet if the conntrack table has no room.
     private func reserve(_ tuple: ConnectionTuple, atServer server: PortIndex) -> Bool {
         let port = epoch.fabric.ports[Int(server.value)]
         guard let tracker = collector?.tracker, let zone = epoch.tracking.zones[port.tag] else { return true }
@@ -46,8 +49,9 @@ extension PacketThread {
         return tracker.add(DatapathConnection(zone: zone, tuple, translated: tuple, label, used: now), now: now)
     }
 
-    /// Performs the tracking task, such as resolving a collision, for the last simulated packet that came by tunnel or was looked
-    /// up in its receiver's zone. Returns false if the packet has been held or decided anew.
+    /// Does the conntrack work that the last verdict asks for, for a packet that came by tunnel or was looked up in its
+    /// receiver's zone: waits for a barrier, replaces an outdated server's entry, reserves a fragment's tuple, or resolves a
+    /// collision. Returns false if the packet has been held or decided anew, so that the caller must not send it.
     func performArrivalTask(_ packet: borrowing UpcallPacket, _ thread: any DatapathThread) -> Bool {
         guard let collector, let task = simulator.verdict.tracking?.task else { return true }
         switch task {
@@ -89,8 +93,9 @@ extension PacketThread {
         return true
     }
 
-    /// Resends a request that the server's zone returned as a collision, if the request may have overtaken the record of its
-    /// hand-over. The request's TTL bounds the attempts.
+    /// Resends a returned request unchanged if its connection may just have been handed over to rows. Until the new record
+    /// reaches the server's host, the server's entry names the previous claimant, so the request only looks like a
+    /// collision. Each resend lowers the request's TTL, which limits the attempts. Returns whether the request is resent.
     private func resendsAfterHandOver(_ request: FlowKey, to server: PortIndex) -> Bool {
         guard !request.isSYN, request.isTrackable, request.ipTTL > 16,
             let record = state.liveRecord(of: request.tuple.reversed, sentBy: epoch.fabric.trackingID(of: server)),
@@ -114,12 +119,14 @@ extension PacketThread {
     /// verdict.
     private func returnedRequest(_ key: FlowKey, from server: PortIndex) -> ReturnedRequest? {
         guard let (exit, request) = simulator.sender(of: key, to: server) else { return nil }
-        // Replies may leave by another uplink than the request came in by, so look for the entry at the exit's failover peers
-        // too.
+        // `exit` is the port by which a reply would leave. The request may have come in by another uplink, so also look for
+        // the client's entry at the ports that can replace `exit`.
         let client =
             ([exit] + epoch.fabric.failoverPeers(of: exit)).first { entry(of: request.tuple, at: $0) != nil } ?? exit
         guard epoch.fabric.ports[Int(client.value)].attachment == .local else { return nil }
-        // Read the verdict's translations rather than its path rows, which are empty while it waits for the client's MAC.
+        // `sender(of:to:)` has just simulated a reply, so the verdict names the connection's translation row, which has its
+        // phase. `life` is `nil` if that reply would have to wait for ARP or neighbor discovery, because such a verdict
+        // lists no rows.
         let life = simulator.verdict.translations.first.flatMap { state.life(of: $0) }
         return ReturnedRequest(
             client: client, request: request, reservation: entry(of: request.tuple, at: client), life: life)
@@ -149,8 +156,9 @@ extension PacketThread {
         if let label = reservation?.label {
             (request.etherSource, request.etherDestination) = (label.clientMAC, label.nextHopMAC)
         }
-        // Answered rows alone don't prove that a session is established, so require its record too. Other hosts keep the rows for
-        // longer than the record and the server's entry last.
+        // An established UDP session must keep its source port, so its returned datagram is dropped. But rows outlast the
+        // record and the server's entry, so answered rows without a record may be those of an expired session. Its tuple may
+        // be taken by now, so let it choose another port like a new session.
         let hasRecord = state.liveRecord(of: request.tuple, sentBy: epoch.fabric.trackingID(of: client)) != nil
         let isEstablished = life?.isAnswered == true && (hasRecord || zone == nil)
         guard life != nil || reservation != nil,

@@ -11,7 +11,8 @@ import Wire
 /// Connections whose client has moved to another virtual port. Rows work at any port, so the entry at the old port hands its
 /// connection over to rows. If the old port's host doesn't answer, the new port's host makes the rows from the record.
 extension PacketThread {
-    /// Returns a ruling if the last simulated packet must wait for the old port's host. The verdict then has the query.
+    /// Starts a hand-over or takeover if the entry of another port owns the last simulated packet's connection. Returns a ruling
+    /// only if the packet must wait for that port's host, and then adds the query to the verdict.
     func consultFormerOwner(_ packet: borrowing UpcallPacket, at port: PortIndex, _ attempt: Attempt) -> Ruling? {
         guard let collector, let record = movedConnection(of: packet.key, at: port) else { return nil }
         let index = epoch.fabric.trackedPort(withID: record.key.owner)
@@ -49,8 +50,9 @@ extension PacketThread {
         return state.canReach(host) && !state.isStopped(host) ? .onRunningHost : .unreachable
     }
 
-    /// Adds a query to the verdict if the last simulated request has just moved to this edge, and its rows may be outdated. A
-    /// flow at another edge may have opened a successor without an upcall. Returns whether a query was added.
+    /// Adds a query to the verdict if the last simulated request, at an edge, has matched translation rows that may be
+    /// outdated. The client may have reused the tuple at another edge, whose datapath opened that connection without an
+    /// upcall. The old rows could send the request to the wrong server. Returns whether a query was added.
     func doubtRowsAtNewEdge(_ key: FlowKey, at port: PortIndex) -> Bool {
         guard !key.isSYN, key.trackingPass?.kind == .sent, let use = simulator.verdict.translations.first,
             !use.isNew, !use.isReturn, use.keepsSource, epoch.fabric.ports[Int(port.value)].isRouter
@@ -63,8 +65,8 @@ extension PacketThread {
             owned.map {
                 $0.opened > state.translationRow(ofReply: use.reply, zone: use.zone, now: now)?.stamp.milliseconds ?? 0
             } ?? false
-        // Also query if a hand-over's rows have arrived before its record, because the server's zone needs that record to accept
-        // the request.
+        // Also query if this host has a hand-over's rows, but its copy of the record still says that an entry owns the
+        // connection. The server's zone needs the updated record to accept the request from this edge.
         let awaitsRecord = key.trackingMatch == nil && owned?.rows.first.flatMap { state.life(of: $0, now: now) } != nil
         guard isEnding || hasSuccessor || awaitsRecord else { return false }
         for use in simulator.verdict.translations { simulator.noteMissing(.translation(use.original, zone: use.zone)) }
@@ -78,8 +80,8 @@ extension PacketThread {
         if case let record = fabric.ports[Int(port.value)], !record.isRouter {
             let bridge = fabric.device(of: port)
             let vlan = fabric.bridges[Int(record.device)].isVLANAware ? record.vlan : 0
-            // Consider the MAC's current port as well as its former port, because this packet may be the bridge's first sign of
-            // the move.
+            // Try both the port where the bridge has learned the MAC and the port before that. If this is the client's first
+            // packet since it moved, the bridge still has the MAC at the port that the client has left.
             let known = [
                 state.port(of: key.etherSource, vlan: vlan, bridge: bridge),
                 state.clientMoves.formerPort(of: .mac(key.etherSource, vlan: vlan, bridge: bridge)),
@@ -89,8 +91,8 @@ extension PacketThread {
         return ports.filter { !simulator.has(key.ipSource, $0) }
     }
 
-    /// The record of a connection that an entry at another edge owns. An edge may have missed the end of an earlier connection
-    /// with the same tuple, so the record that was opened last counts.
+    /// The record of the connection with this tuple, if an entry at another edge than `port` owns it. Several edges can have
+    /// such a record, because an edge that missed a connection's end keeps its record. Only the one opened last counts.
     func recordAtOtherEdge(of tuple: ConnectionTuple, than port: PortIndex) -> StoredRecord? {
         let fabric = epoch.fabric
         let others =
@@ -114,7 +116,8 @@ extension PacketThread {
         {
             return found
         }
-        // Case: a reply that could have passed as an unconfirmed reply, but needs rows now that its loan has ended or the rules
+        // Case: a reply to an outbound connection whose replies may come in by any edge. Its record names this device as the
+        // server. Such replies normally pass as unconfirmed replies, but need rows once the lent block has ended or the rules
         // have changed.
         if !isArrival(key), case let device = epoch.fabric.device(of: port),
             let found = state.liveRecord(of: key.tuple, sentBy: device), found.value.server == device,

@@ -10,12 +10,14 @@ import Wire
 
 /// ICMP errors about connections that entries own. An error is simulated with the rows that its connection's record lists.
 extension PacketThread {
-    /// Decides whether the last simulated ICMP error must wait for a query. First simulates the error again if other rows fit the
-    /// connection that it quotes better.
+    /// Decides whether the last simulated ICMP error must wait for a query. Several connections may have used the tuple that
+    /// it quotes, and the wrong one's rows would misdirect the error. So this may first simulate the error again, with the
+    /// rows of another record or without borrowed rows.
     func ruleOnError(_ packet: borrowing UpcallPacket, about query: EntryQuery, at port: PortIndex, _ attempt: Attempt)
         -> Ruling
     {
-        // Ignore a client's entry that has ended, because the client may have opened the same tuple at another edge.
+        // Treat a client's entry whose connection has ended as missing. The client may since have opened a connection with
+        // the same tuple at another edge, and the error then needs the rows of that edge's record.
         let label = entry(of: query.tuple, at: port).flatMap { $0.label.isClient && $0.phase.hasEnded ? nil : $0.label }
         let isEdge = epoch.fabric.isNamedEdge(port, hasNAT: false)
         var quoted = Situation.QuotedConnection(entry: label.map(Situation.Entry.init))
@@ -27,8 +29,9 @@ extension PacketThread {
                 simulate(packet, at: port, borrowing: owned.rows)
             }
         case .serverReservation where simulator.verdict.hasBorrowedRows:
-            // Rows carry this server's replies, so try without borrowed rows first. The record may describe an earlier
-            // connection, whose end no sweep has seen.
+            // A reservation means that rows own the connection, so try the rows in `StateTable` first. The borrowed rows may
+            // be from an earlier connection with this tuple, whose end no sweep has seen. Go back to them only if the error
+            // lacks a row or isn't delivered.
             simulate(packet, at: port, borrowing: [])
             if !simulator.verdict.missed.isEmpty || simulator.verdict.outputs.isEmpty { simulate(packet, at: port) }
         case .server:
@@ -49,15 +52,18 @@ extension PacketThread {
     ) -> Situation.QuotedConnection.Match {
         guard let stored = state.liveRecord(of: query.tuple, sentBy: query.sender), case let record = stored.value
         else { return .noRecord }
-        // Without NAT, accept a record from an edge that the client used earlier, although the server's entry names another edge.
+        // After a client has changed its edge, the record and the server's entry can name different edges as the claimant.
+        // Accept that mismatch if the error is forwarded without NAT, because no wrong translation can then be applied.
         let isPlain = record.hasNamedEdge && label.edge != nil && passesWithoutNAT
-        // Accept the record of a hand-over. Its reservation is always answered, unlike that of a request that has collided. But
-        // if the record has NAT and the rows no longer translate, the record has outlived its connection.
+        // Also accept the record of a hand-over, whatever its claimant: a reservation that is answered, which that of a
+        // collided request isn't. But if the record has NAT and the error wasn't translated, the connection's rows are gone,
+        // and the record is outdated.
         let isHandedOver =
             record.label.isReservation && record.phase != .unanswered
             && (record.delivered == stored.key.tuple || simulator.verdict.edit != nil)
-        // Look for a rival record with the entry's claimant: an owner that has missed its connection's end keeps an outdated
-        // record alive.
+        // The record may be of an earlier connection with this tuple, whose host has missed the end and keeps publishing it.
+        // So look for a rival record that has the same claimant as the server's entry, and may describe the current
+        // connection.
         let rival = state.rivalRecord(of: query.tuple, sentBy: query.sender).flatMap {
             $0.value.claimant == label.claimant ? $0 : nil
         }

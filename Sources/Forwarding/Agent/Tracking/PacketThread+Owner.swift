@@ -8,9 +8,9 @@ import Simulation
 import Topology
 import Wire
 
-/// Gathers the facts for a ``Situation``, and prepares the queries that its rulings call for.
+/// Finds out who owns a packet's connection, and prepares the queries to other hosts if that isn't known here.
 extension PacketThread {
-    /// The situation of the last simulated packet.
+    /// The facts that rulings on the last simulated packet depend on, including how complete this host's rows and records are.
     func situation(of key: FlowKey) -> Situation {
         var situation = simulator.situation(of: key)
         if epoch.replication?.mayPickUp(now: now) != true { situation.replication.insert(.starting) }
@@ -19,8 +19,8 @@ extension PacketThread {
         return situation
     }
 
-    /// Looks for the owner of the last simulated packet's connection: a former port, the local entry, another entry, and rows.
-    /// The verdict then lists what to query.
+    /// Looks for the owner of the last simulated packet's connection, in this order: the entry at a port that the client has
+    /// left, the entry at this port, an entry elsewhere, and rows. The verdict then lists what to query.
     ///
     /// - Returns: `nil` if the packet has been held for a restore, or sent to another lookup.
     func findOwner(
@@ -30,12 +30,14 @@ extension PacketThread {
         var ruling = simulator.verdict.missed.isEmpty ? nil : consultFormerOwner(packet, at: port, attempt)
         if ruling == nil {
             guard consultTracker(packet, at: port, attempt, thread) else { return nil }
-            // Check for an ended local entry only after the former port. An ended connection has no record, so a connection that
-            // moves here is a later one with the same tuple.
+            // Reset a TCP connection that was ended by command, or the rules might let this segment begin it again. Do so
+            // only after `consultFormerOwner`: an ended connection has no record, so a connection that has a record at
+            // another port is a later one with the same tuple, and must not be reset.
             if !simulator.verdict.missed.isEmpty { refuseIfEnded(packet, at: port, thread) }
             ruling = consultOwner(packet, at: port, attempt, isDoubted: hasDoubtfulRows)
         }
-        // Call `doubtKnownRows` again, because the simulations since its first call have dropped its queries from the verdict.
+        // The calls above may have simulated the packet again, which discards the verdict's queries. So if the rows looked
+        // outdated at the start, repeat that check to put its queries back.
         let doubt = doubtNewTranslations(at: port) ?? (hasDoubtfulRows ? doubtKnownRows(packet.key, at: port) : nil)
         if let ruling, ruling.waits { return ruling }
         return situation(of: packet.key).ruleBeforeLearning(doubt: doubt)
@@ -45,8 +47,9 @@ extension PacketThread {
         doubtEndingRows(key) ? .rowsEnding : doubtRowsAtNewEdge(key, at: port) ? .rowsOutdated : nil
     }
 
-    /// Adds a query for newer rows to the verdict if the last simulated packet is a SYN-ACK, and its rows have seen a FIN or a
-    /// reset. Returns whether a query was added.
+    /// Adds a query for newer rows to the verdict if the last simulated packet is a SYN-ACK, and its rows have seen a FIN or
+    /// a reset. It then probably answers a new connection with the same tuple, whose rows haven't arrived and may translate
+    /// differently. Returns whether a query was added.
     private func doubtEndingRows(_ key: FlowKey) -> Bool {
         guard key.ipProtocol == IPProtocol.tcp, key.tcpFlags & 0x12 == 0x12 else { return false }
         func isEnding(_ life: ConnectionLife?) -> Bool { life?.phase == .closing || life?.phase == .closed }
@@ -107,7 +110,7 @@ extension PacketThread {
 
     // MARK: - Entries on other hosts
 
-    /// The query for the entry that may own the last simulated packet's connection. Rows have decided that packet.
+    /// Builds the query for an entry that may own the connection of the last simulated packet, which was simulated with rows.
     private func entryQuery(for packet: borrowing UpcallPacket, at port: PortIndex) -> EntryQuery? {
         let key = packet.key
         guard epoch.tracking.hasRecords, !key.isSYN, !isArrival(key), key.ipFragment != FragmentKind.later, !key.hasVLAN
@@ -116,18 +119,18 @@ extension PacketThread {
         let ofError = Simulator.tupleOfErrorSender(
             SimulatedPacket(key: key, layout: packet.layout, bytes: bytes.bytes, length: packet.length))
         guard ofError != nil || key.ipProtocol == IPProtocol.tcp || key.ipProtocol == IPProtocol.udp else { return nil }
-        // Ask for a hand-over if an entry can't carry the packet: a fragment, or a reply whose server's entry has met an
-        // obstacle. Also ask for a UDP reply that matches a server's reservation without rows. That reservation may have outlived
-        // its session, whose successor has an entry.
+        // Ask the owner's host for a hand-over if the packet needs rows: a fragment, which bypasses the zones, or a reply
+        // that has matched a server's entry but met an obstacle. Also ask for a UDP reply that matches a reservation but
+        // lacks rows: the reservation may be stale, and an entry may own a later session with its tuple.
         let isEntrysReply = key.trackingMatch.map {
             !$0.label.isReservation || $0.isReply && key.ipProtocol == IPProtocol.udp && lacksState
         }
-        // A reply also needs a hand-over if it has no entry where it comes in, and the rules don't let it pass as an unconfirmed
-        // reply.
+        // A packet without an entry, at one of several edges or for a lent SNAT port, may be a reply whose request left by
+        // another edge. It didn't pass as an unconfirmed reply, so it needs rows, and the query asks for a hand-over too.
         let mayBeAsymmetric =
             key.trackingMatch == nil
             && (epoch.fabric.isNamedEdge(port, hasNAT: false)
-                || state.isLent(key.destinationPort, of: key.ipDestination))
+                || state.hasLentDestination(key.tuple))
         let handsOver = ofError == nil && (key.trackingPass == nil || isEntrysReply == true || mayBeAsymmetric)
         var query = EntryQuery(
             ofError ?? key.tuple, sentBy: epoch.fabric.trackingID(of: port), handsOver: handsOver, hints: [])
@@ -135,22 +138,26 @@ extension PacketThread {
         return query
     }
 
-    /// Has this host publish or hand over the entry that the last simulation lacks. Otherwise adds the query to the verdict.
+    /// Looks on this host for the entry that owns the last simulated packet's connection, and publishes it or hands it over. If
+    /// it isn't here, adds a query for the other hosts to the verdict.
     ///
     /// - Returns: `nil` if no entry on another host can own the connection.
     private func consultOwner(_ packet: borrowing UpcallPacket, at port: PortIndex, _ attempt: Attempt, isDoubted: Bool)
         -> Ruling?
     {
         let isStateful = simulator.verdict.readsRows || simulator.verdict.hasBorrowedRows
-        // Let uncacheable verdicts through too: they may be for an ICMP error, and a verdict doesn't list the rows that an error
-        // has matched.
+        // Only a packet whose verdict depends on rows needs an owner. A verdict doesn't list the rows that an ICMP error has
+        // matched, but it is then uncacheable, so go on with uncacheable verdicts until `entryQuery` tells whether the packet
+        // is an error.
         guard simulator.verdict.tracking?.role == nil, isStateful || !simulator.verdict.isCacheable,
             var query = entryQuery(for: packet, at: port)
         else { return nil }
         let attachment = epoch.fabric.ports[Int(port.value)].attachment
         guard isStateful || query.isForError, attachment == .local || attachment == .remote else { return nil }
         let before = simulator.situation(of: packet.key)
-        // The last packets of a port that has moved away only borrow a record's rows, except for fragments that lack them.
+        // The port has migrated to another host, and this is one of the last packets that it sent here. Ask for no hand-over,
+        // which would move the connection to the slow path for good: the packet can borrow the record's rows. The exception
+        // is a fragment that lacks rows.
         if attachment == .remote, packet.key.isTrackable || !before.lacksState { query.handsOver = false }
         let record = query.handsOver ? state.liveRecord(of: query.tuple, sentBy: query.sender) : nil
         let mayHaveMoved = before.mayHaveMoved(hasOtherEdges: epoch.fabric.isNamedEdge(port, hasNAT: false))

@@ -30,7 +30,8 @@ extension PacketThread {
         return budgets.trackedUpcalls[port]?.isBusy(now: now) == true
     }
 
-    /// Brings the last verdict in line with the datapath's table, which may know more than the packet's key and the rows.
+    /// Corrects the last verdict by the current conntrack table, which may have changed since the packet's lookup. Removes, hands
+    /// over or restores the packet's entry as needed.
     ///
     /// - Returns: false if the packet has been held, or sent to another lookup.
     func consultTracker(
@@ -40,8 +41,8 @@ extension PacketThread {
         if case .awaitRestore(let closed)? = simulator.verdict.tracking?.task {
             return !holdsForRestore(packet, of: closed)
         }
-        // Wait for pending commits at a first fragment: the session's previous datagram may have an entry that isn't committed
-        // yet.
+        // Fragments bypass the zones, so the node itself must look for their session's entry. Send the batched commits first,
+        // or it could miss the entry of the session's previous datagram.
         if key.ipFragment == FragmentKind.first {
             thread.synchronize()
             if let zone = epoch.tracking.zones[epoch.fabric.tag(port)], key.ipProtocol == IPProtocol.udp,
@@ -66,8 +67,8 @@ extension PacketThread {
             return true
         }
         if ruling.action == .removeEntry || ruling.action == .handOverEntry {
-            // Wait for pending commits first, or an earlier packet's commit would turn the reservation back into an ordinary
-            // entry.
+            // Send the batched commits before changing the entry. Otherwise an earlier packet's commit could run after the
+            // hand-over, and turn the reservation back into an ordinary entry.
             thread.synchronize()
             collector.release(key.tuple, in: pass.zone, keepingConnection: ruling.action == .handOverEntry, now: now)
             return !looksUpAgain(packet, pass, attempt, thread)
@@ -75,9 +76,12 @@ extension PacketThread {
         if let label = match?.label, label.isClient, pass.kind == .sent, label.nextHopMAC != key.etherDestination {
             collector.redirectReservation(of: key, in: pass.zone, now: now)
         }
-        // Existing translations that keep the source address should have matched a reservation, so check for a flush. The other
-        // possible cause is that a later connection's entry has replaced the reservation.
-        if match == nil, simulator.verdict.translations.contains(where: { $0.keepsSource && !$0.isNew }) {
+        // A connection with these translation rows should have a reservation, but the lookup found none. If conntrack was
+        // flushed, hold the packet until a barrier has restored the zone. Otherwise go on: a later connection's entry may
+        // have replaced the reservation.
+        if match == nil, case let reservesSNAT = simulator.reservesSNAT,
+            simulator.verdict.translations.contains(where: { ($0.keepsSource || reservesSNAT) && !$0.isNew })
+        {
             collector.noticeFlush(now: now)
             if state.isRestoring(epoch.fabric.ports[Int(port.value)].tunnelKey) {
                 simulator.awaitRestore(of: port)
@@ -136,7 +140,8 @@ extension PacketThread {
                 && collector.reserve(forReply: key.tuple, in: pass.zone, now: now)
     }
 
-    /// Sends a packet to a second lookup. Returns false, and drops the packet, if this was its second one.
+    /// Sends a packet through the datapath's conntrack lookup again, after the node has changed its entry. Only one repeat is
+    /// allowed, so that the packet can't loop between datapath and node: after that, drops the packet and returns false.
     private func looksUpAgain(
         _ packet: borrowing UpcallPacket, _ pass: TrackingPass, _ attempt: Attempt, _ thread: any DatapathThread
     ) -> Bool {
@@ -186,7 +191,7 @@ extension PacketThread {
 
     /// Adds a reservation to the client's zone for the last simulated packet, if rows own its connection and it has none yet.
     ///
-    /// - Returns: false if another connection has its source port. Simulate again.
+    /// - Returns: false if another connection has the source port. The caller must then simulate again, to choose another.
     func reserveTuples(of key: FlowKey, at port: PortIndex) -> Bool {
         let isTranslated = !simulator.verdict.translations.isEmpty
         guard isTranslated || simulator.isFragmentedDatagram, let collector else { return true }
@@ -195,7 +200,8 @@ extension PacketThread {
             key.trackingPass != nil && key.trackingMatch == nil && key.tcpFlags & (TCPFlags.fin | TCPFlags.rst) == 0
         guard begins || lacksEntry, key.trackingPass != nil || key.ipFragment == FragmentKind.first,
             let zone = epoch.tracking.zones[epoch.fabric.tag(port)],
-            let (tuple, translated, label) = simulator.reservation
+            let (tuple, translated, label) = simulator.reservation,
+            translated.source == tuple.source || tuple.needsSNATReservation
         else { return true }
         let owner = simulator.chargedOwner(at: port)
         if begins, !state.hasRoomForEntries(of: owner.tenant) {
@@ -212,17 +218,20 @@ extension PacketThread {
         return true
     }
 
-    /// Writes the record of a reservation that can't wait for the next sweep.
+    /// Publishes the record of a new reservation now instead of at the next sweep, in the two cases where it is needed
+    /// sooner: a fragmented UDP session without NAT, and a connection that has moved to this edge.
     func publishReservation(of key: FlowKey, at port: PortIndex) {
         if simulator.isPlainFragmentedRequest, let zone = epoch.tracking.zones[epoch.fabric.tag(port)] {
             collector?.redirectReservation(of: key, in: zone, now: now)
-            // Publish a new reservation at once. A barrier can derive a reservation from translation rows, but a session without
-            // NAT needs its record.
+            // If the zone were lost before the next sweep, a barrier would have to restore this reservation. It can derive
+            // one from translation rows, but a session without NAT has none, so publish the record now.
             if reservedLabel != nil { collector?.publish(key.tuple, in: zone, now: now) }
         }
-        // A connection has moved to this edge, so publish its reservation at once. Its server may be on this host, and can't wait
-        // for the previous edge's record.
-        if reservedLabel != nil, !key.isSYN, !simulator.verdict.beginsConnection, let pass = key.trackingPass,
+        // A packet of an existing connection has got a new reservation at a router's port, so the connection has moved to
+        // this edge. Publish the record now: the server may be on this host, and its zone can't wait for the previous edge's
+        // record to accept the request.
+        let isKnown = !simulator.verdict.beginsConnection || simulator.verdict.translations.first?.isNew == false
+        if reservedLabel != nil, !key.isSYN, isKnown, let pass = key.trackingPass,
             epoch.fabric.ports[Int(port.value)].isRouter
         {
             collector?.publish(key.tuple, in: pass.zone, now: now)

@@ -7,8 +7,9 @@ struct Sentinel {
     var zone: UInt16
     /// The tunnel key of the zone's port.
     var port: UInt32
-    /// Whether the zone was filled with records in use. A zone from before ``TunnelKeys/recordsFormat`` lacks the servers'
-    /// reservations, so its sentinel has another label and no longer counts after the upgrade.
+    /// Whether the cluster's format included records when the zone was filled. A zone filled without them lacks the servers'
+    /// reservations. The flag is part of the sentinel's label, so when `selvage cluster upgrade` enables records, the old
+    /// sentinel no longer matches, and a barrier restores the zone.
     var hasRecords: Bool
 
     /// No real connection has this tuple, because routers and security groups forward no packet from or to the unspecified

@@ -7,10 +7,11 @@ import Wire
 /// Chooses the ports of a host whose connections its datapath may track. Pure.
 package struct TrackingPlan: Sendable {
     package private(set) var scope = TrackingScope()
-    /// Ports that other hosts take for trackable, but that got no zone. The host's tag stands for all its ports.
+    /// Local ports that got no zone, although the topology makes other hosts expect one. They are announced by gossip, so
+    /// that other hosts don't rely on entries there. The host's own tag in this set means that none of its ports has a zone.
     package private(set) var portsWithoutZone: Set<Tag> = []
 
-    /// The zones of a datapath's table.
+    /// Which conntrack zones a datapath offers: none, only zone 0, or one for each port.
     package enum Zones {
         case noTable(missingModules: [String])
         /// The kernel has only zone 0, which also holds the host's own connections. `hostNetworks` are the networks of the host's
@@ -22,21 +23,21 @@ package struct TrackingPlan: Sendable {
     /// The lowest conntrack zone for ports. Egress links use lower zones.
     private static let firstZone: UInt16 = 0x8000
 
-    /// A plan that tracks nothing, for clusters whose command format is older than ``TunnelKeys/trackingFormat``.
+    /// A plan that tracks nothing, for a cluster that isn't yet upgraded to a format with connection tracking in the datapath.
     package init() {}
 
     package init(
         _ fabric: Fabric, bound: some Sequence<PortPath>, _ zones: Zones = .many, hasRecords: Bool = true,
-        tracksEqualRoutes: Bool = true, hostsByOrigin: [UInt16: String] = [:]
+        lendsBlocks: Bool = true, hostsByOrigin: [UInt16: String] = [:]
     ) {
         let topology = fabric.topology
         (scope.isAllowed, scope.hasRecords, scope.hasMirrors) = (true, hasRecords, !fabric.tables.mirrors.isEmpty)
-        scope.tracksEqualRoutes = hasRecords && tracksEqualRoutes
+        scope.lendsBlocks = hasRecords && lendsBlocks
         // Whether anything in the topology may read connection state.
         let isNeeded =
             !topology.securityGroups.isEmpty || !topology.chains.isEmpty
             || fabric.routers.contains { $0.translation >= 0 }
-            || scope.tracksEqualRoutes && fabric.routers.contains { $0.hopPort == RouterRecord.manyHopPorts }
+            || scope.lendsBlocks && fabric.routers.contains { $0.hopPort == RouterRecord.manyHopPorts }
         guard isNeeded else { return }
         addEntryHosts(fabric)
         scope.hostsByOrigin = hostsByOrigin
@@ -48,7 +49,9 @@ package struct TrackingPlan: Sendable {
         }
         let ports = bound.compactMap(fabric.port).filter(fabric.isTrackable).map { fabric.ports[Int($0.value)] }
             .filter { $0.attachment == .local }
-        // If several ports map to one zone, prefer a port in a security group, then the oldest port (the lowest tunnel key).
+        // Zone numbers come from the low 15 bits of tunnel keys (or are all 0 in a kernel without zones), so ports can
+        // compete for a zone. The first port gets it: prefer one in a security group, then the oldest (the lowest tunnel
+        // key).
         for port in ports.sorted(by: {
             ($0.sentChain < 0 ? 1 : 0, $0.tunnelKey) < ($1.sentChain < 0 ? 1 : 0, $1.tunnelKey)
         }) {
@@ -63,7 +66,8 @@ package struct TrackingPlan: Sendable {
             }
             (scope.zones[port.tag], scope.ports[zone]) = (zone, port.tag)
         }
-        // Also list local edges that have no zone, so that replies make no detour through an edge whose interface is gone.
+        // The loop above sees only bound ports, so add the other local edges, such as an uplink whose interface is gone.
+        // Otherwise other hosts would still send replies on a detour through that edge, which has no entries for them.
         for edge in fabric.localPorts
         where scope.zones[fabric.tag(edge)] == nil && fabric.isNamedEdge(edge, hasNAT: false) {
             portsWithoutZone.insert(fabric.tag(edge))
@@ -82,13 +86,14 @@ package struct TrackingPlan: Sendable {
 }
 
 extension TrackingScope {
-    /// The tags of the flows that may differ under another scope.
+    /// The tags of the flows that must be simulated again when this scope replaces `old`, for example because a port has
+    /// gained or lost its zone.
     package func changes(from old: TrackingScope, localPorts: @autoclosure () -> [Tag]) -> Set<Tag> {
         var tags: Set<Tag> = []
         if zones != old.zones {
             tags.formUnion(Set(zones.keys).union(old.zones.keys).filter { zones[$0] != old.zones[$0] })
         }
-        if (isAllowed, hasRecords, tracksEqualRoutes) != (old.isAllowed, old.hasRecords, old.tracksEqualRoutes) {
+        if (isAllowed, hasRecords, lendsBlocks) != (old.isAllowed, old.hasRecords, old.lendsBlocks) {
             tags.formUnion(localPorts())
         }
         if (hasRecords, hasMirrors, entryHosts, hostsByOrigin) != (

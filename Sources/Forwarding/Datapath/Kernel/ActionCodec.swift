@@ -15,6 +15,7 @@ enum ActionCodec {
         static let recirculate: UInt16 = 7
         static let setMasked: UInt16 = 11
         static let track: UInt16 = 12
+        static let clearTracking: UInt16 = 16
         static let meter: UInt16 = 19
         static let clone: UInt16 = 20
         static let checkLength: UInt16 = 21
@@ -136,19 +137,24 @@ enum ActionCodec {
     }
 
     private static func encode(_ step: TrackingStep, into out: inout MessageBuffer) {
-        let nest = out.beginNest(Number.track)
-        let zone: UInt16
         switch step {
         case .lookUp(let pass):
-            zone = pass.zone
-            if pass.kind == .reply { out.flag(Conntrack.nat) }
-        case .commit(let commit):
-            zone = commit.zone
-            encode(commit, into: &out)
+            track(in: pass.zone, into: &out) { if pass.kind == .reply { $0.flag(Conntrack.nat) } }
+            out.attribute(Number.recirculate, pass.id)
+        case .commit(let commit): track(in: commit.zone, into: &out) { encode(commit, into: &$0) }
+        case .attempt(let zone):
+            // A recirculation that isn't the last action works on a copy. Unlike a clone, it can fail without ending this list.
+            out.attribute(Number.recirculate, TrackingPass(.commit, zone: zone).id)
+            out.flag(Number.clearTracking)
+            encode(.lookUp(TrackingPass(.verify, zone: zone)), into: &out)
         }
+    }
+
+    private static func track(in zone: UInt16, into out: inout MessageBuffer, _ body: (inout MessageBuffer) -> Void) {
+        let nest = out.beginNest(Number.track)
+        body(&out)
         if zone != 0 { out.attribute(Conntrack.zone, zone) }
         out.endNest(nest)
-        if case .lookUp(let pass) = step { out.attribute(Number.recirculate, pass.id) }
     }
 
     private static func encode(_ commit: TrackingCommit, into out: inout MessageBuffer) {
@@ -175,6 +181,11 @@ enum ActionCodec {
             out.attribute(5, port)  // PROTO_MIN
         } else {
             out.flag(1)  // OVS_NAT_ATTR_SRC
+        }
+        if case .source(let address, let ports) = commit.nat {
+            address.bytes.withUnsafeBytes { out.attribute(3, bytes: $0) }  // IP_MIN
+            out.attribute(5, ports.lowerBound)  // PROTO_MIN
+            out.attribute(6, ports.upperBound)  // PROTO_MAX
         }
         out.endNest(nest)
     }

@@ -116,7 +116,9 @@ final class KernelTracker: ConnectionTracker {
             if connection.label.isClient, !connection.label.isDNS, entry.mark & Encoding.idle == 0,
                 connection.isIdle(now: now)
             {
-                update(connection, flags: Encoding.idle)
+                // A reconnect must keep its SNAT port, or another connection could get that while the server has it in TIME-WAIT.
+                let hasSNAT = connection.translated.source != connection.tuple.source && !connection.label.isReservation
+                update(connection, flags: Encoding.idle, outlastsSYN: hasSNAT && connection.phase == .closed)
             }
             body(connection)
         }
@@ -160,12 +162,14 @@ final class KernelTracker: ConnectionTracker {
     func retire() -> Bool { false }
 
     private func update(
-        _ connection: DatapathConnection, flags: UInt32 = 0, seconds: UInt32? = nil, tcpState: UInt8? = nil
+        _ connection: DatapathConnection, flags: UInt32 = 0, seconds: UInt32? = nil, tcpState: UInt8? = nil,
+        outlastsSYN: Bool = false
     ) {
         DroppedErrors.unlessGone("a conntrack entry isn't updated") {
             try table.withLock {
                 try $0.update(
-                    connection.tuple, zone: connection.zone, addingMark: flags, seconds: seconds, tcpState: tcpState)
+                    connection.tuple, zone: connection.zone, addingMark: flags, seconds: seconds, tcpState: tcpState,
+                    outlastsSYN: outlastsSYN)
             }
         }
     }

@@ -31,6 +31,8 @@ package final class UserspaceTracker: ConnectionTracker {
     private let shards = (0...UInt8.max).map { _ in Shard() }
     private let seed: UInt64
     private let limit: Int
+    /// Makes finding a free SNAT port and taking it one step. Few ports would make two threads choose the same one too often.
+    private let sourceAllocation = Mutex(())
     private let isRetired = Atomic(false)
     private let lastSweep = Atomic<UInt64>(0)
     private static let smallShard = 32
@@ -77,6 +79,9 @@ package final class UserspaceTracker: ConnectionTracker {
             }
             guard let found else { return begin(tuple, flags, commit, now) }
             return commit.nat != .none && found.tuple == tuple ? found.translated : tuple
+        case .attempt(let zone):
+            key.recirculationID = TrackingPass(.commit, zone: zone).id
+            return tuple
         }
     }
 
@@ -89,6 +94,12 @@ package final class UserspaceTracker: ConnectionTracker {
             guard flags & (TCPFlags.ack | TCPFlags.fin | TCPFlags.rst) == TCPFlags.ack else { return tuple }
             (entry.phase, entry.isUnconfirmed) = (.open, true)
         }
+        if case .source(let address, let ports) = commit.nat {
+            return sourceAllocation.withLock { _ in
+                guard let translated = freeTuple(for: tuple, from: address, ports, commit.zone, now) else { return nil }
+                return insert(entry, tuple, translated, commit.zone) ? translated : nil
+            }
+        }
         var translated = tuple
         if case .destination(let address, let port) = commit.nat {
             (translated.destination, translated.destinationPort) = (address, port)
@@ -100,6 +111,30 @@ package final class UserspaceTracker: ConnectionTracker {
             // As in Linux, a privileged port stays privileged.
             let ports: Range<UInt64> = tuple.sourcePort < 1024 ? 600..<1024 : 1024..<65_536
             translated.sourcePort = UInt16(ports.lowerBound + tuple.hash(seed &+ attempt) % UInt64(ports.count))
+        }
+        return nil
+    }
+
+    /// The search depends only on the source, which therefore tends to get one port toward all destinations, as in Linux.
+    private func freeTuple(
+        for tuple: ConnectionTuple, from address: IPAddress, _ ports: ClosedRange<UInt16>, _ zone: UInt16, _ now: UInt64
+    ) -> ConnectionTuple? {
+        // A reconnect keeps its port, which the server may still have in TIME-WAIT.
+        if let last = withTable(tuple, zone, { $0.entries[$1]?.translated }), last.source == address,
+            ports.contains(last.sourcePort), find(last.reversed, in: zone, now: now) == nil
+        {
+            return last
+        }
+        var source = tuple
+        (source.destination, source.destinationPort) = (address, 0)
+        let hash = source.directedHash(seed)
+        var translated = tuple
+        translated.source = address
+        for attempt in 0..<min(Self.portAttempts, UInt64(ports.count)) {
+            // An odd step visits each port once.
+            let offset = (hash &+ attempt &* (hash >> 32 | 1)) % UInt64(ports.count)
+            translated.sourcePort = ports.lowerBound + UInt16(offset)
+            if find(translated.reversed, in: zone, now: now) == nil { return translated }
         }
         return nil
     }

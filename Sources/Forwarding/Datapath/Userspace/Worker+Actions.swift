@@ -61,7 +61,6 @@ extension Worker {
     /// Returns whether the next actions run.
     @inline(never)
     private func track(_ step: TrackingStep, _ frame: inout FrameInHand) -> Bool {
-
         guard let tuple = tracker.apply(step, to: &frame.key, now: now) else { return false }
         if tuple != frame.key.tuple {
             if exchange(&frame.isQueued, with: false) { flush() }
@@ -70,12 +69,19 @@ extension Worker {
             (frame.key.ipSource, frame.key.sourcePort) = (tuple.source, tuple.sourcePort)
             (frame.key.ipDestination, frame.key.destinationPort) = (tuple.destination, tuple.destinationPort)
         }
-        guard case .lookUp = step else { return true }
+        if case .commit = step {
+            commits &+= 1
+            return true
+        }
         // Flows that look a packet up again and again would never end.
         guard nestedLookups < UserspaceLimits.nestedLookups else { return false }
+        let commitsBefore = commits
         nestedLookups += 1
         process(&frame)
         nestedLookups -= 1
+        if case .attempt(let zone) = step, commits == commitsBefore {
+            _ = track(.lookUp(TrackingPass(.verify, zone: zone)), &frame)
+        }
         return false
     }
 

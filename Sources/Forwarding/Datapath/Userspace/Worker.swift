@@ -82,6 +82,8 @@ final class Worker: DatapathThread, @unchecked Sendable {  // others use only `m
     private var current: UnsafeMutablePointer<FrameInHand>?
     private var nestedUpcalls = 0
     var nestedLookups = 0
+    /// Counts successful commits.
+    var commits: UInt64 = 0
     private(set) var now: UInt64 = 0
     var hits: UInt64 = 0
     var misses: UInt64 = 0

@@ -20,6 +20,14 @@ package struct ForwardedPorts {
         package var peers: Prefix?
     }
 
+    /// Unprivileged ports that a DNAT rule may redirect, to any number of workloads.
+    package struct Redirection {
+        /// `nil`: all addresses, or all protocols.
+        package var addresses: Prefix?
+        package var ipProtocol: UInt8?
+        package var ports: PortRange
+    }
+
     /// Rules with more combinations of addresses and port ranges keep only their first ones.
     private static let entriesPerRule = 64
 
@@ -27,6 +35,7 @@ package struct ForwardedPorts {
     private let entries: UnsafeBufferPointer<Entry>
     /// The external ports that other workloads' SNAT should avoid, in order. Empty if too few would remain.
     package let reserved: UnsafeBufferPointer<PortRange>
+    package let redirections: UnsafeBufferPointer<Redirection>
 
     init(_ translation: Translation, in arena: Arena) {
         let ofRules = translation.rules.flatMap(Self.entries)
@@ -43,6 +52,22 @@ package struct ForwardedPorts {
         let isSparse = external.reduce(0) { $0 + $1.count } < 1 << 15
         let ranges = isSparse ? external.map { PortRange(UInt16($0.lowerBound), UInt16($0.upperBound - 1)) } : []
         reserved = UnsafeBufferPointer(start: arena.keep(ranges), count: ranges.count)
+        let redirected = translation.rules.flatMap(Self.redirections)
+        redirections = UnsafeBufferPointer(start: arena.keep(redirected), count: redirected.count)
+    }
+
+    /// A negated condition counts as matching everything.
+    private static func redirections(of rule: TranslationRule) -> [Redirection] {
+        guard case .destination = rule.action, case let condition = rule.condition else { return [] }
+        if condition.isInverted { return [Redirection(ports: PortRange(0, .max))] }
+        let ipProtocol = condition.ipProtocol.flatMap { $0.isInverted ? nil : $0.value }
+        let ports =
+            condition.destinationPorts.flatMap { $0.isInverted ? nil : $0.value.sorted() } ?? [PortRange(0, .max)]
+        var addresses: [Prefix?] = condition.destinations.flatMap { $0.isInverted ? nil : $0.value.sorted() } ?? [nil]
+        if addresses.count > entriesPerRule { addresses = [nil] }
+        return ports.filter { $0.last >= 1024 }.flatMap { ports in
+            addresses.map { Redirection(addresses: $0, ipProtocol: ipProtocol, ports: ports) }
+        }
     }
 
     private static func entries(of rule: TranslationRule) -> [Entry] {

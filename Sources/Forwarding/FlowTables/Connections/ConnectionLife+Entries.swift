@@ -14,7 +14,8 @@ extension ConnectionLife {
         switch phase {
         case .opening: isAnswered ? .synReceived : .synSent
         case .open: .open
-        case .closing: isFinished ? .closed : .closing
+        // A stray FIN must not count as an answered connection, which would supersede a real one.
+        case .closing: isFinished ? .closed : isAnswered ? .closing : .synSent
         case .closed: .reset
         case .unanswered: .unanswered
         case .answered: .answered

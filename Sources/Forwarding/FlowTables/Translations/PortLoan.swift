@@ -2,10 +2,14 @@
 import Topology
 import Wire
 
-/// SNAT without a decision for each connection: 512 TCP source ports of a busy client map one to one to ports of an external address.
+/// SNAT ports for a client whose TCP connections outgrow a ``LentBlock``: 512 of its source ports map one to one to ports of an
+/// external address.
 ///
-/// Such a *group* has the even or the odd ports of an aligned *window* of 1,024, because Linux connects from even ports. Flows
-/// translate by rewriting the bits of ``mask``. The client's own stack keeps the tuples unique, and honors TIME-WAIT.
+/// Such a client reuses a source port while the server still has the last connection in TIME-WAIT. Conntrack would then free that
+/// connection's external port for another source port, whose SYN the server rejects. With a loan, the mapping never changes.
+///
+/// A *group* has the even or the odd ports of an aligned *window* of 1,024, because Linux connects from even ports. Flows
+/// translate by rewriting the bits of ``mask``, and the client's entry only filters replies.
 package struct PortLoan: Sendable, Hashable {
     /// An external address of a router, and a group of its ports.
     package struct Group: Sendable, Hashable {
@@ -19,7 +23,15 @@ package struct PortLoan: Sendable, Hashable {
             ports = port & PortLoan.mask
         }
 
-        package var window: UInt16 { PortLoan.window(of: ports) }
+        package var window: UInt16 { ports / PortLoan.windowSize }
+
+        /// It has every second port of these.
+        package var span: PortRange { PortRange(ports, ports + (PortLoan.windowSize - 2)) }
+
+        /// The port blocks of its window.
+        package var portBlocks: Range<UInt32> {
+            PortBlock.blocks(of: PortRange(ports, ports | (PortLoan.windowSize - 1)))
+        }
 
         /// The tag of verdicts that depend on the group's borrower.
         package var tag: Tag {
@@ -36,7 +48,7 @@ package struct PortLoan: Sendable, Hashable {
 
     /// The bits of a port that name its group.
     package static let mask: UInt16 = 0xfc01
-    package static let windowSize = 1024
+    static let windowSize: UInt16 = 1024
     private static let addressMask: UInt32 = 0xff_ffff
 
     package init(_ group: Group, client: IPAddress, clientPorts: UInt16, rule: UInt64) {
@@ -53,7 +65,7 @@ package struct PortLoan: Sendable, Hashable {
     /// The loan that an entry began with; `nil` if the rule no longer has its address.
     package init?(target: UInt32, for request: SourceRequest) {
         let offset = Int((target >> 8 &- Self.code(of: request.first)) & Self.addressMask)
-        guard target & 1 == 0, offset < request.count else { return nil }
+        guard offset < request.count else { return nil }
         let port = UInt16(target >> 2 & 0x3f) << 10 | UInt16(target >> 1 & 1)
         self.init(Group(router: request.zone, address: request.address(offset), port: port), for: request)
     }
@@ -63,37 +75,11 @@ package struct PortLoan: Sendable, Hashable {
         Self.code(of: group.address) << 8 | UInt32(group.window) << 2 | UInt32(group.ports & 1) << 1
     }
 
-    /// The tag of verdicts that depend on whether the client has this loan.
-    package var borrowerTag: Tag { Self.borrowerTag(client, clientPorts, rule: rule) }
+    package var borrowerTag: Tag { .borrower(client, IPProtocol.tcp, rule: rule) }
 
+    package func covers(_ clientPort: UInt16) -> Bool { clientPort & Self.mask == clientPorts }
     package func externalPort(of clientPort: UInt16) -> UInt16 { clientPort & ~Self.mask | group.ports }
     package func clientPort(of externalPort: UInt16) -> UInt16 { externalPort & ~Self.mask | clientPorts }
-
-    package static func window(of port: UInt16) -> UInt16 { port / UInt16(windowSize) }
-
-    package static func blocks(ofWindow window: UInt16) -> Range<UInt32> {
-        let count = UInt32(windowSize / PortBlock.size)
-        return UInt32(window) * count..<(UInt32(window) + 1) * count
-    }
-
-    /// The windows in the upper half of a rule's ports. The lower half always remains for other clients.
-    package static func windows(in ports: PortRange) -> Range<UInt16> {
-        let (middle, end) = ((Int(ports.first) + Int(ports.last)) / 2, Int(ports.last) + 1)
-        let first = max(1, (middle + windowSize - 1) / windowSize)
-        return UInt16(first)..<UInt16(max(first, end / windowSize))
-    }
-
-    /// Whether a window leaves the lower halves of all rules' ports alone.
-    package static func spares(_ ranges: [PortRange], window: UInt16) -> Bool {
-        ranges.allSatisfy {
-            windows(in: $0).contains(window) || !PortBlock.blocks(of: $0).overlaps(blocks(ofWindow: window))
-        }
-    }
-
-    fileprivate static func borrowerTag(_ client: IPAddress, _ port: UInt16, rule: UInt64) -> Tag {
-        let hash = mix(client.high ^ 0xb022_0000_0000_0053, client.low ^ 0x9e37_79b9_7f4a_7c15)
-        return Tag(bits: mix(hash ^ UInt64(port & mask), rule))
-    }
 
     /// Consecutive for the addresses of a range, and unrelated for those of other networks.
     private static func code(of address: IPAddress) -> UInt32 {
@@ -103,47 +89,30 @@ package struct PortLoan: Sendable, Hashable {
     }
 }
 
-extension SourceRequest {
-    /// See ``PortLoan/borrowerTag``.
-    package var borrowerTag: Tag { PortLoan.borrowerTag(tuple.source, tuple.sourcePort, rule: rule) }
-
-    fileprivate var rule: UInt64 {
-        let addresses = mix(first.high ^ 0xe703_7ed1_a0b4_28db, first.low ^ 0x9e37_79b9_7f4a_7c15)
-        return mix(addresses ^ UInt64(count) << 32 ^ UInt64(ports.first) << 16 ^ UInt64(ports.last), zone.bits)
-    }
-}
-
 extension TranslationTable {
-    /// Chooses a group for a busy client, among this host's windows. Requests more windows before they run out.
+    /// Chooses a group among this host's spare ports. Requests more of those if there is none.
     ///
-    /// - Parameter isTaken: whether a loan or a connection in a datapath has a group.
-    package mutating func chooseLoan(for request: SourceRequest, isTaken: (PortLoan.Group) -> Bool) -> PortLoan? {
-        let address = request.address(firstAddress(for: request) % request.count)
-        let (pool, windows) = (ports.pool(request.zone, address), PortLoan.windows(in: request.ports))
-        let free = ports.unusedWindows(of: pool, in: windows).flatMap { window in
-            [0, 1].map {
-                PortLoan.Group(router: request.zone, address: address, port: window * UInt16(PortLoan.windowSize) + $0)
-            }
-        }.filter { !isTaken($0) }
-        if free.count <= TranslationPorts.windowsAtOnce { ports.wantWindows(pool, among: windows) }
-        guard let group = free.first, !hasUnansweredConnection(near: request) else { return nil }
-        return PortLoan(group, for: request)
-    }
-
-    /// With a loan, the repeated SYN of such a connection would get another external port than the first.
-    private func hasUnansweredConnection(near request: SourceRequest) -> Bool {
-        var tuple = request.tuple
-        return stride(from: 0, to: UInt16(PortLoan.windowSize), by: 2).contains { offset in
-            tuple.sourcePort = request.tuple.sourcePort & PortLoan.mask | offset
-            guard let record = mappings.place(of: tuple, zone: request.zone).map({ records[$0].pointee }) else {
-                return false
-            }
-            return !record.isReserved && !record.life.isAnswered && !record.life.isFinished
+    /// - Parameter isLent: whether a client or one of its connections still has a port block.
+    package mutating func takeGroup(
+        for request: SourceRequest, now: UInt64, isLent: (UInt32, TranslationPorts.Key) -> Bool
+    ) -> PortLoan.Group? {
+        let (address, lendable) = (lendingAddress(for: request), LentBlock.lendable(of: request.ports))
+        let pool = ports.pool(request.zone, address)
+        let spare = ports.takeSpareGroup(of: pool) {
+            lendable.contains($0.portBlocks) && !request.hasRedirectedPort(in: $0.portBlocks)
         }
+        let size = Int(PortLoan.windowSize)
+        guard spare == nil,
+            let window = chooseBlock(for: request, sizes: [size], leasing: [4 * size, size], isLent: isLent)
+        else { return spare }
+        let groups = [0, 1].map { PortLoan.Group(router: request.zone, address: address, port: window.firstPort + $0) }
+        ports.noteLent(window.portBlocks, of: window.pool, now: now)
+        ports.addSpareGroup(groups[1], to: pool)
+        return groups[0]
     }
 }
 
 extension TrackingLabel {
-    /// Whether ``target`` is a ``PortLoan/target``. Those of DNAT are odd.
-    package var hasLentPort: Bool { isClient && target != 0 && target & 1 == 0 }
+    /// Whether it is a ``PortLoan/target``, whose window is never 0.
+    package static func isLoan(target: UInt32) -> Bool { target & 1 == 0 && target & 0xfc != 0 }
 }

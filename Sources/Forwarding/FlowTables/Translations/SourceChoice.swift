@@ -24,6 +24,8 @@ package struct SourceRequest: @unchecked Sendable {  // `reserved` is constant
     package var ports: PortRange
     /// Sorted ports that are forwarded to workloads, and so only a last resort. Valid as long as the fabric that owns them.
     package var reserved = UnsafeBufferPointer<PortRange>(start: nil, count: 0)
+    /// All ports that a rule or a VIP may redirect. A ``LentBlock`` must have none, because its replies would be redirected too.
+    package var redirected: [PortRange] = []
     /// The ports that a privileged source port may become: see ``keepPrivilege(asHost:of:)``.
     private(set) var privileged = 0..<0
 

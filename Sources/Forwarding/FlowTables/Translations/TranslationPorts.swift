@@ -23,18 +23,25 @@ package struct TranslationPorts: Sendable {
         package internal(set) var blocks: [UInt32] = [] {
             didSet {
                 let returned = Set(oldValue).subtracting(blocks)
-                loanWindows = loanWindows.filter { returned.isDisjoint(with: PortLoan.blocks(ofWindow: $0)) }
+                blocksToLend.subtract(returned)
             }
         }
-        /// Windows that are set aside for ``PortLoan``s. This host may have yet to get them.
-        var loanWindows: Set<UInt16> = [] {
+        /// Blocks that are set aside for ``LentBlock``s. This host may have yet to get them.
+        var blocksToLend: Set<UInt32> = [] {
             didSet {
-                rowBlocks = blocks.filter { !loanWindows.contains(Self.window(ofBlock: $0)) }
+                spareBlocks.formIntersection(blocksToLend)
+                spareGroups.removeAll { !blocksToLend.isSuperset(of: $0.portBlocks) }
+                rowBlocks = blocks.filter { !blocksToLend.contains($0) }
                 holds = [Bool](repeating: false, count: Int(PortBlock.count))
                 for block in rowBlocks { holds[Int(block)] = true }
                 used = rowBlocks.reduce(0) { $0 + Int(uses[Int($1)]) }
             }
         }
+        /// Those of them that haven't been lent. The others go back to the cluster a while after their use, because edges remember
+        /// a lent block longer than its host does.
+        var spareBlocks: Set<UInt32> = []
+        /// The unused halves of the windows that this host has given loans from.
+        var spareGroups: [PortLoan.Group] = []
         /// The other ``blocks``, whose ports go to single connections.
         private(set) var rowBlocks: [UInt32] = []
         /// Whether a block is among ``rowBlocks``, by block.
@@ -54,16 +61,11 @@ package struct TranslationPorts: Sendable {
         var isNeeded = false
         /// Time and range of requests that the cluster had no blocks for.
         var exhausted: [(at: UInt64, blocks: Range<UInt32>)] = []
-        /// The range of windows to request for loans.
-        var wantedWindows: Range<UInt16>?
-        /// Whether windows were requested since the last grant or ``forgetExhausted(before:)``.
-        var hasRequestedWindows = false
+        var blockDemands: [BlockDemand] = []
+        /// The sizes that were requested since the last grant or ``forgetExhausted(before:)``.
+        var requestedSizes: Set<[Int]> = []
         /// Whether the cluster had no free blocks of the address at the last look.
         package internal(set) var isScarce = false
-
-        static func window(ofBlock block: UInt32) -> UInt16 {
-            PortLoan.window(of: UInt16(truncatingIfNeeded: Int(block) * PortBlock.size))
-        }
     }
 
     /// Request for blocks of an address.
@@ -98,9 +100,6 @@ package struct TranslationPorts: Sendable {
     package static func reserve(of blocks: Range<UInt32>, hosts: Int) -> Int {
         max(reserveBlocks, blocks.count / 2 / max(2, hosts))
     }
-
-    /// Windows in one request. They last a Linux client for about 900 connections.
-    package static let windowsAtOnce = 4
 
     package subscript(_ key: Key) -> Pool? { index[key].map { pools[Int($0)] } }
 
@@ -209,35 +208,50 @@ package struct TranslationPorts: Sendable {
         for block in blocks where !pools[place].blocks.contains(block) { pools[place].touched[Int(block)] = now }
         pools[place].blocks = blocks
         pools[place].exhausted = []
-        pools[place].hasRequestedWindows = false
+        pools[place].requestedSizes = []
     }
 
-    /// Keeps single connections out of windows. Call this before requesting their blocks.
-    package mutating func setAside(_ windows: [UInt16], of key: Key) {
+    /// Keeps rows out of blocks, and makes them available for lending. Call this before requesting them.
+    package mutating func setAside(_ blocks: Range<UInt32>, of key: Key, now: UInt64) {
+        noteLent(blocks, of: key, now: now)
+        pools[Int(pool(key.zone, key.address))].spareBlocks.formUnion(blocks)
+    }
+
+    /// Keeps rows and further clients out of blocks that are lent.
+    package mutating func noteLent(_ blocks: some Collection<UInt32>, of key: Key, now: UInt64) {
         let place = Int(pool(key.zone, key.address))
-        pools[place].loanWindows.formUnion(windows)
+        if !pools[place].blocksToLend.isSuperset(of: blocks) { pools[place].blocksToLend.formUnion(blocks) }
+        pools[place].spareBlocks.subtract(blocks)
+        for block in blocks { pools[place].touched[Int(block)] = max(pools[place].touched[Int(block)], now) }
     }
 
-    /// The windows for loans that this host holds, and where no row has a port.
-    func unusedWindows(of index: Int32, in range: Range<UInt16>) -> [UInt16] {
+    /// The blocks that this host can lend now.
+    func spareBlocks(of index: Int32) -> Set<UInt32> {
         let pool = pools[Int(index)]
-        if pool.isScarce { return [] }
-        return pool.loanWindows.sorted().filter { window in
-            let blocks = PortLoan.blocks(ofWindow: window)
-            return range.contains(window) && pool.blocks.count(where: blocks.contains) == blocks.count
-                && blocks.allSatisfy { pool.uses[Int($0)] == 0 }
-        }
+        if pool.isScarce || pool.spareBlocks.isEmpty { return [] }
+        return pool.spareBlocks.intersection(pool.blocks).filter { pool.uses[Int($0)] == 0 }
     }
 
-    mutating func wantWindows(_ pool: Int32, among windows: Range<UInt16>) {
-        guard !windows.isEmpty, !exchange(&pools[Int(pool)].hasRequestedWindows, with: true) else { return }
-        pools[Int(pool)].wantedWindows = windows
+    mutating func addSpareGroup(_ group: PortLoan.Group, to pool: Int32) { pools[Int(pool)].spareGroups.append(group) }
+
+    mutating func takeSpareGroup(of pool: Int32, where fits: (PortLoan.Group) -> Bool) -> PortLoan.Group? {
+        guard !pools[Int(pool)].isScarce, let index = pools[Int(pool)].spareGroups.firstIndex(where: fits) else {
+            return nil
+        }
+        return pools[Int(pool)].spareGroups.remove(at: index)
+    }
+
+    mutating func wantSpareBlocks(_ pool: Int32, sizes: [Int], _ demand: () -> BlockDemand) {
+        guard pools[Int(pool)].requestedSizes.insert(sizes).inserted else { return }
+        pools[Int(pool)].blockDemands.append(demand())
         isWanting = true
     }
 
-    /// Returns the ranges in which to request windows for loans, and counts them as requested.
-    package mutating func takeWantedWindows() -> [(key: Key, windows: Range<UInt16>)] {
-        pools.indices.compactMap { place in pools[place].wantedWindows.take().map { (pools[place].key, $0) } }
+    /// Returns the requests for blocks to lend, and forgets them.
+    package mutating func takeBlockDemands() -> [(key: Key, demand: BlockDemand)] {
+        pools.indices.flatMap { place in
+            exchange(&pools[place].blockDemands, with: []).map { [key = pools[place].key] in (key, $0) }
+        }
     }
 
     /// Notes that the cluster has no free blocks in a range of an address.
@@ -251,20 +265,38 @@ package struct TranslationPorts: Sendable {
     package mutating func forgetExhausted(before time: UInt64) {
         for place in pools.indices {
             pools[place].exhausted.removeAll { $0.at < time }
-            pools[place].hasRequestedWindows = false
+            pools[place].requestedSizes = []
         }
     }
 
-    /// Gives up blocks that are unused since `time`, and returns them by address.
+    /// Notes which of this host's blocks are lent, and gives up those for lending that haven't been since `time`.
+    ///
+    /// - Parameter isLent: whether a client or one of its connections has a block. An earlier run may have lent it.
+    package mutating func takeUnlent(before time: UInt64, now: UInt64, isLent: (UInt32, Key) -> Bool) -> [(
+        key: Key, blocks: [UInt32]
+    )] {
+        pools.indices.compactMap { place in
+            let key = pools[place].key
+            noteLent(pools[place].blocks.filter { isLent($0, key) }, of: key, now: now)
+            let pool = pools[place]
+            let unlent = pool.blocksToLend.filter { pool.touched[Int($0)] < time }
+            if unlent.isEmpty { return nil }
+            // Some were never granted. Others have connections that were handed over, and serve rows from now on.
+            let idle = pool.blocks.filter { unlent.contains($0) && pool.uses[Int($0)] == 0 }
+            pools[place].blocksToLend.subtract(unlent)
+            pools[place].blocks.removeAll(where: Set(idle).contains)
+            return idle.isEmpty ? nil : (key, idle)
+        }
+    }
+
+    /// Gives up the blocks for rows that are unused since `time`, and returns them by address.
     ///
     /// - Parameters:
     ///   - scarce: addresses without free blocks in the cluster. Their blocks are given up sooner, the last one included.
     ///   - soon: replaces `time` for scarce addresses.
-    ///   - isLent: whether loans or their connections use a port's window.
     ///   - keeping: the number of blocks to keep of an address that may still be needed.
     package mutating func takeIdle(
-        before time: UInt64, scarce: Set<Key> = [], before soon: UInt64 = 0,
-        isLent: (UInt16, Key) -> Bool = { _, _ in false }, keeping: (Key) -> Int
+        before time: UInt64, scarce: Set<Key> = [], before soon: UInt64 = 0, keeping: (Key) -> Int
     ) -> [(key: Key, blocks: [UInt32])] {
         var list: [(key: Key, blocks: [UInt32])] = []
         for place in pools.indices {
@@ -272,13 +304,8 @@ package struct TranslationPorts: Sendable {
             let isScarce = scarce.contains(pool.key)
             pools[place].isScarce = isScarce
             let time = isScarce ? soon : time
-            func isIdle(_ block: UInt32) -> Bool {
-                pool.uses[Int(block)] == 0 && pool.touched[Int(block)] < time
-                    && !isLent(UInt16(truncatingIfNeeded: Int(block) * PortBlock.size), pool.key)
-            }
-            var idle = pool.rowBlocks.filter(isIdle)
+            var idle = pool.rowBlocks.filter { pool.uses[Int($0)] == 0 && pool.touched[Int($0)] < time }
             if !isScarce { idle = idle.suffix(max(0, pool.rowBlocks.count - keeping(pool.key))) }
-            idle += pool.blocks.filter { !pool.holds[Int($0)] && isIdle($0) }
             guard !idle.isEmpty else { continue }
             list.append((pool.key, idle))
             pools[place].blocks.removeAll { idle.contains($0) }

@@ -33,7 +33,7 @@ package struct TranslationUse: Sendable, Hashable {
     package var keepsSource: Bool { original.source == reply.destination }
 
     /// Whether a ``PortLoan`` could have chosen the source.
-    package var isLent: Bool {
+    package var fitsLoan: Bool {
         original.ipProtocol == IPProtocol.tcp && !isRedirected && !keepsSource
             && (original.sourcePort ^ reply.destinationPort) & ~PortLoan.mask == 0
     }

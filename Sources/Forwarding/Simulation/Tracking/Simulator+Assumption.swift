@@ -4,7 +4,8 @@ import FlowTables
 import Topology
 import Wire
 
-/// What filters and routers get in place of rows while an ``Assumption`` is in force.
+/// Under an ``Assumption``, filters and routers don't look up rows. These methods answer them from the packet's assumed role
+/// (opening, request or reply), so that the resulting flow can serve many connections.
 extension Simulator {
     mutating func readAssumption() {
         if assumed?.maskAtFirstRead == nil, assumed?.obstacle == nil { assumed?.maskAtFirstRead = verdict.mask }
@@ -33,8 +34,8 @@ extension Simulator {
         return role == .opening ? .new : role == .request ? .established : .establishedReturn
     }
 
-    /// Replaces a router's translation lookup under an assumption. A request finds no translation, so the NAT rules apply as for
-    /// a new connection. A reply finds one that changes nothing, unless the assumption lists translations.
+    /// Replaces a router's lookup of translation rows under an assumption. A request finds no row, so the NAT rules apply as for
+    /// a new connection. A reply stays untranslated, unless the caller has supplied translation rows with the assumption.
     @inline(never)
     mutating func assumeTranslation(_ place: FilterContext) {
         readAssumption()
@@ -52,8 +53,9 @@ extension Simulator {
         current.translating.match = original.map { TranslationMatch(original: $0, reply: tuple, side: .reply) }
     }
 
-    /// Whether the simulation can continue with a packet whose sender may be the server of a translated connection. Returns
-    /// false, and fails the assumption, for UDP without an entry, because only rows can tell whether it is a reply.
+    /// Whether the simulation may treat the packet as not being the reply of a connection that rows translate. UDP has no
+    /// SYN, so a datagram without an entry could be such a reply, and a flow would forward it without undoing the NAT. For
+    /// that datagram, fails the assumption and returns false.
     ///
     /// - Parameter atAnyPort: whether translated connections may go to any UDP port of the sender, as with a floating IP. A
     ///   datagram from an ephemeral port to a lower one then counts as a request.

@@ -17,7 +17,9 @@ extension Simulator {
     mutating func knownTranslation(_ tuple: ConnectionTuple, zone: Tag) -> TranslationMatch? {
         if let match = borrowed.isEmpty ? nil : borrowedTranslation(tuple, zone) { return match }
         let match = state.translation(tuple, zone: zone)
-        // Ignore a translation whose source port a zone has refused, so that the connection is translated anew with another port.
+        // `takenPorts` are source ports that couldn't be reserved for this packet, because other connections have them.
+        // Ignore a row that translates to such a port, so that this simulation chooses another port instead of colliding
+        // again.
         return !takenPorts.isEmpty && takenPorts.contains(match?.reply.destinationPort ?? 0) ? nil : match
     }
 

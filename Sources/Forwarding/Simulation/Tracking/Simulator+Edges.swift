@@ -7,7 +7,8 @@ import Wire
 /// server's entry names the edge. Among routes of equal cost, replies take the route to that edge, so ECMP costs no upcalls. A
 /// reply that has to leave by another edge first makes a detour through the owning edge, whose entry must see it.
 extension Simulator {
-    /// Puts an ``EdgeHeader`` on the last simulated request. Returns false if a tunnel key doesn't fit.
+    /// Replaces the source MAC of the last simulated request with an ``EdgeHeader``, which tells the server's host by which edge
+    /// the request came in. Returns false if a port's tunnel key doesn't fit into that header.
     mutating func addEdgeHeader(_ edge: PortIndex, lastHop: Int32?, _ delivery: Delivery) -> Bool {
         guard let lastHop, case let hop = portRecords[Int(lastHop)],
             (1...TrackingLabel.peerMask).contains(hop.tunnelKey)
@@ -23,8 +24,8 @@ extension Simulator {
         return true
     }
 
-    /// Replaces a request's ``EdgeHeader`` with the MAC of the last router port on its path. Returns false, and drops the
-    /// request, if this host doesn't know that port yet.
+    /// Restores a request's source MAC, which has carried the ID of its edge (an ``EdgeHeader``), to the MAC of the last router
+    /// port on its path. Returns false, and drops the request, if this host doesn't know that port yet.
     mutating func removeEdgeHeader() -> Bool {
         verdict.mask.include(.etherSource)
         guard let hop = fabric.port(ofKey: EdgeHeader(original.etherSource).lastHop) else {
@@ -47,8 +48,9 @@ extension Simulator {
         return isAlive(fabric.routing.routes[route]) ? route : nil
     }
 
-    /// Counts the choice of a static route as connection state, so that the connection gets entries. They remember its edge, so
-    /// no row has to remember its next hop.
+    /// Notes that the packet has a choice among static ECMP routes, so that its connection gets entries even without a
+    /// firewall or NAT. The server's entry names the edge where requests came in, so replies can take the route back to that
+    /// edge without a row that pins the next hop.
     mutating func trackRoute() {
         guard scope.tracksEqualRoutes else { return }
         readAssumption()
@@ -71,40 +73,53 @@ extension Simulator {
         else { return nil }
         let own = nextHops.filter { port(of: $0, router) == edge }
         if own.isEmpty { return nil }
-        // Skip the port number's lowest bit, because Linux prefers even source ports.
+        // Choose by bits 1 to 4 of the client's port, so that 16 flows cover all ports. Bit 0 would spread replies unevenly,
+        // because Linux prefers even source ports.
         let bits: UInt16 = own.count > 1 ? 0x1e : 0
         verdict.mask.bits.destinationPort |= bits
         return RouteRecord(own[Int(key.destinationPort & bits) / 2 % own.count], port: edge)
     }
 
-    /// An ECMP hash that reads so few bits that one flow serves many connections; `nil` if the packet needs ``flowHash()``. A
-    /// connection never changes its hash: it uses ``flowHash()`` if rows have owned it from the start, and this hash even after a
-    /// hand-over.
+    /// The bits of the TCP or UDP port numbers that the fast path hashes for ECMP. A flow must match every hashed bit, so few
+    /// bits mean few flows. Bit 0 would add flows but little spread, because Linux prefers even source ports.
+    static let spreadBits: UInt16 = 0x1e
+
+    /// An ECMP hash of the source address and a few bits of the port numbers, so that one flow serves many connections. Returns
+    /// `nil` if rows have owned the connection from its start: it then uses the hash of its whole tuple. A connection that was
+    /// handed over keeps this hash, so that its route doesn't change.
     mutating func spreadHash() -> UInt64? {
         let wasHandedOver =
-            original.trackingMatch.map { $0.label.isClient && !$0.isReply } == true
+            original.trackingMatch.map {
+                $0.label.isClient && !$0.isReply && $0.label.target != TrackingLabel.rowsTarget
+            }
+            == true
             && !verdict.translations.contains(where: \.keepsSource)
         guard assumed != nil || wasHandedOver || tracesSpreadRoute, scope.hasRecords, original.isTrackable else {
             return nil
         }
         assumed?.isSpread = true
-        // Skip the port numbers' lowest bit, because Linux prefers even source ports.
-        let bits: UInt16 = 0x1e
+        let bits = Self.spreadBits
         verdict.mask.includeSource(prefix: 128)
         verdict.mask.include(.ipProtocol)
         verdict.mask.include(.ipFragment)
-        // The check of an unconfirmed reply accepts any of the equal routes, so its flow needn't match these port bits.
+        // Make the flow match the hashed port bits, because they choose the route. An unconfirmed reply needs no such match:
+        // it may come in by any edge, so it doesn't matter which ECMP route its request would take.
         if assumed?.isUnconfirmed != true {
             verdict.mask.bits.sourcePort |= bits
             verdict.mask.bits.destinationPort |= bits
         }
-        let ports = UInt64(key.sourcePort & bits) << 16 | UInt64(key.destinationPort & bits)
+        // With a lent block, hash the client's source port from before SNAT. Conntrack chooses the SNAT port, so a simulation
+        // may have only a stand-in for it, and hashing that could give one connection's packets different routes.
+        let hasLentPort = assumed?.lentTarget != nil || original.trackingMatch?.label.hasLentPort == true
+        let ports =
+            UInt64((hasLentPort ? original.sourcePort : key.sourcePort) & bits) << 16
+            | UInt64(key.destinationPort & bits)
         let source = mix(key.words[11] ^ 0xe703_7ed1_a0b4_28db, key.words[12] ^ 0x9e37_79b9_7f4a_7c15)
         return mix(source ^ ports, 0x8ebc_6af0_9c88_c6e3)
     }
 
-    /// Like ``spreadHash()``, for static routes of equal cost. Returns `nil` unless each route leaves by a different edge,
-    /// because rows must otherwise remember the next hop.
+    /// The fast path's ECMP hash, which reads only a few bits of the port numbers, for static routes. Returns `nil` unless each
+    /// route leaves by a different edge, because an entry can store a connection's edge, but only a row can store its next hop.
     mutating func spreadHash(among routes: Range<Int>) -> UInt64? {
         guard assumed != nil || original.trackingMatch != nil || tracesSpreadRoute else { return nil }
         for index in routes where index == routes.lowerBound || isEqual(index, routes.lowerBound) {
@@ -119,8 +134,9 @@ extension Simulator {
 
     // MARK: - Detours
 
-    /// Whether replies can make a detour through `edge` and then leave by `exit`. The edge finds the exit by the reply's source
-    /// MAC, so that MAC must identify `exit`.
+    /// Whether replies can make a detour through `edge`, whose entry must see them, and then leave by `exit`. A reply on a
+    /// detour has the exit's MAC as its source, and `edge` forwards it to the first of its router's other edges with that
+    /// MAC. So that port must be `exit`, and `edge` must have a different MAC.
     mutating func mayDetour(by edge: PortIndex, to exit: PortIndex) -> Bool {
         portRecords[Int(edge.value)].isRouter
             && self.exit(from: edge, withMAC: portRecords[Int(exit.value)].mac) == exit
@@ -131,8 +147,8 @@ extension Simulator {
         return fabric.failoverPeers(of: edge).first { fabric.ports[Int($0.value)].mac == mac }
     }
 
-    /// Whether the router's `prefersNear` makes a server's host send replies by its own uplink, rather than through a tunnel to
-    /// `edge`.
+    /// Whether the router prefers local uplinks (`prefersNear`), so that the server's host sends replies by its own uplink rather
+    /// than through a tunnel to `edge`.
     mutating func prefersOwnUplink(_ server: PortIndex, to edge: PortIndex) -> Bool {
         let (own, port) = (portRecords[Int(server.value)].record, portRecords[Int(edge.value)].record)
         func isOnServersHost(_ other: PortRecord) -> Bool {

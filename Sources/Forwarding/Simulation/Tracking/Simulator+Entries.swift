@@ -4,7 +4,8 @@ import FlowTables
 import Topology
 import Wire
 
-/// What the node needs to know about entries and reservations. All methods but ``reservation`` overwrite the verdict.
+/// Simulations that find the path and the owner of an existing connection. The functions simulate packets of their own, so a
+/// caller that still needs its packet's verdict must simulate that packet again. The properties only read the verdict.
 extension Simulator {
     /// The path that an entry's requests take to their server.
     package struct EntryPath {
@@ -19,8 +20,8 @@ extension Simulator {
     /// Where the requests of an entry go now.
     package enum EntryRoute {
         case delivered(EntryPath)
-        /// The entry's NAT target is no longer valid, as when its server has left the pool. Carries the path to that server, if
-        /// known.
+        /// The rules no longer make the NAT choice that the entry's label names, for example because its server has left the
+        /// pool. Carries the path to the entry's server, if known, so that a hand-over can still make the connection's rows.
         case retargeted(EntryPath?)
         /// Requests are dropped or wait. That may be temporary.
         case blocked
@@ -34,8 +35,8 @@ extension Simulator {
     ) -> EntryRoute {
         let route = walkEntry(tuple, translated: translated, label, from: port)
         guard case .retargeted(nil) = route else { return route }
-        // Try again, avoiding only hosts that are known to have failed. A lent port belongs to one uplink's SNAT address, so an
-        // entry would otherwise count as retargeted as soon as that uplink's host is unreachable.
+        // Try again, and this time also use routes by hosts that are only suspected. A loan's port belongs to one uplink's
+        // SNAT address, so a route by another uplink changes the NAT. A mere suspicion would then end the connection.
         avoidedHosts = .failed
         defer { avoidedHosts = .unreachable }
         return walkEntry(tuple, translated: translated, label, from: port)
@@ -47,19 +48,23 @@ extension Simulator {
         let request = SimulatedPacket(FlowKey(tuple, from: label.clientMAC, to: label.nextHopMAC))
         if label.isReservation {
             walk(request, at: port)
-            // Ignore connection rows that this request would begin. A session that began with fragments has no row for its next
-            // hop yet, and still counts as known.
+            // Ignore connection rows that don't exist yet if the request is translated. A UDP session that began with
+            // fragments has a translation row, but not yet the row that pins its ECMP next hop, and would be reported as
+            // blocked.
             if !verdict.translations.isEmpty { verdict.connections.removeAll(where: \.isNew) }
             guard isKnownConnection, let delivery = soleDelivery else { return .blocked }
+            let hasSNAT = label.hasLentPort || label.target == TrackingLabel.rowsTarget
             return .delivered(
-                EntryPath(server: delivery.port, delivered: delivery.key.tuple, rows: verdict.pathRows))
+                EntryPath(
+                    server: delivery.port, delivered: delivery.key.tuple, rows: verdict.pathRows,
+                    acceptsAnyEdge: hasSNAT))
         }
         let found = walk(
             request, at: port, assuming: Assumption(role: .request, target: label.target, translated: translated))
         if found.obstacle == .otherTarget { return .retargeted(nil) }
         guard let delivery = soleDelivery else { return found.isServerRemoved ? .retargeted(nil) : .blocked }
         let anyEdge = acceptsAnyEdge(found, from: port, to: delivery)
-        let now = clientCommit(to: delivery, in: 0, found.loan)?.label
+        let now = clientCommit(to: delivery, in: 0, found)?.label
         guard now?.target == label.target else { return .retargeted(nil) }
         let path = EntryPath(
             server: delivery.port, delivered: delivery.key.tuple, rows: verdict.pathRows, acceptsAnyEdge: anyEdge)
@@ -72,13 +77,26 @@ extension Simulator {
     /// The client's reservation for the last simulated packet; `nil` if it needs none.
     package var reservation: (tuple: ConnectionTuple, translated: ConnectionTuple, label: TrackingLabel)? {
         mutating get {
+            var label = TrackingLabel(isClient: true, peer: TrackingLabel.reservationPeer)
+            (label.clientMAC, label.nextHopMAC) = (original.etherSource, original.etherDestination)
+            if scope.lendsBlocks, let use = translationInPlaceOfBlock, original.ipFragment != FragmentKind.later,
+                !original.hasVLAN
+            {
+                // If the packet has matched an entry, copy that entry's target. Any target but `rowsTarget` tells
+                // `spreadHash()` that the connection began on the fast path. Without it, a hand-over would change the ECMP
+                // hash, and so the route.
+                label.target = original.trackingMatch?.label.target ?? TrackingLabel.rowsTarget
+                var translated = original.tuple
+                (translated.source, translated.sourcePort) = (use.reply.destination, use.reply.destinationPort)
+                // A connection with a loan needs no new reservation. Flows rewrite its source, so its existing entry has no
+                // NAT.
+                return TrackingLabel.isLoan(target: label.target) ? nil : (original.tuple, translated, label)
+            }
             let isPlain = isPlainFragmentedRequest && verdict.beginsConnection
             guard let delivery = isPlain ? soleDelivery : reservedDelivery, original.ipFragment != FragmentKind.later,
                 !original.hasVLAN,
                 original.ipProtocol == IPProtocol.tcp || original.ipProtocol == IPProtocol.udp
             else { return nil }
-            var label = TrackingLabel(isClient: true, peer: TrackingLabel.reservationPeer)
-            (label.clientMAC, label.nextHopMAC) = (original.etherSource, original.etherDestination)
             var translated = delivery.key.tuple
             // Reserve the tuple with the client's own source address. A floating IP replaces that address in all the client's
             // connections alike, so it doesn't affect which tuples collide.
@@ -87,7 +105,8 @@ extension Simulator {
         }
     }
 
-    /// Whether the rules would drop or reject an entry's requests, if its connection had only the given rows.
+    /// Whether the rules would drop or reject an entry's requests, given the `rows` that its record lists. A firewall that
+    /// has joined the path since then has no row among them, so it judges the request as a new connection.
     package mutating func isFiltered(
         _ tuple: ConnectionTuple, _ label: TrackingLabel, from port: PortIndex, knowing rows: [PathRow]
     ) -> Bool {
@@ -100,8 +119,8 @@ extension Simulator {
     /// Whether the last simulated packet is forwarded by rows that all exist.
     package var isKnownConnection: Bool {
         mutating get {
-            // A row that a dropped datagram has left doesn't count as known: it admits nothing until that datagram's receiver has
-            // sent one.
+            // A datagram that its receiver's security group drops still leaves a row, for UDP hole punching. That row doesn't
+            // count as known, because it admits nothing until the receiver has sent a datagram in the other direction.
             !verdict.outputs.isEmpty && !verdict.beginsConnection
                 && !verdict.connections.contains(where: \.opensBlocked)
                 && !(verdict.connections.isEmpty && verdict.translations.isEmpty)
@@ -111,7 +130,7 @@ extension Simulator {
     /// The hints for a query: the zones that may hold the owner's entry of the connection in which `port` sends the packet
     /// `sent`.
     ///
-    /// - Parameter edge: see ``TrackingLabel/edge``.
+    /// - Parameter edge: the tunnel key of the edge where the connection came in, if the server's entry names one.
     package mutating func ownerHints(for sent: FlowKey, at port: PortIndex, edge: UInt32? = nil) -> [EntryQuery.Hint] {
         let record = portRecords[Int(port.value)]
         var hints = [EntryQuery.Hint(port: record.tunnelKey, sent.tuple)]
@@ -119,7 +138,8 @@ extension Simulator {
         if let back = soleDelivery {
             hints.append(EntryQuery.Hint(port: portRecords[Int(back.port.value)].tunnelKey, back.key.tuple))
         } else if let wait = verdict.wait {
-            // The reply waits for the MAC of a client behind a router's port, so name that port's zone.
+            // The simulated reply has stopped at a router's port, because the next hop's MAC isn't resolved. The client is
+            // behind that port, so its entry may be in that port's zone.
             hints.append(EntryQuery.Hint(port: portRecords[Int(wait.port.value)].tunnelKey, key.tuple))
         }
         if let edge, let last = hints.last, last.port != edge { hints.append(EntryQuery.Hint(port: edge, last.tuple)) }
@@ -136,7 +156,8 @@ extension Simulator {
     /// - Parameter request: the request as the server receives it, after NAT.
     package mutating func sender(of request: FlowKey, to server: PortIndex) -> (port: PortIndex, request: FlowKey)? {
         walk(SimulatedPacket(request.reply), at: server)
-        // The reply waits for the MAC of a client behind a router's port. Return that port, with a zero MAC for the client.
+        // The simulated reply has stopped at a router's port, because the next hop's MAC isn't resolved. The client is behind
+        // that port, so return the port, with zero for the request's unknown source MAC.
         if let wait = verdict.wait {
             let port = portRecords[Int(wait.port.value)]
             return (wait.port, FlowKey(key.tuple.reversed, from: .zero, to: port.mac))
@@ -168,7 +189,7 @@ extension Simulator {
 }
 
 extension Verdict {
-    /// The rows that a request has read or would begin.
+    /// The translation and connection rows that the simulated request has matched or would create.
     package var pathRows: [PathRow] {
         translations.map(PathRow.translation) + connections.map { .connection($0.tuple, zone: $0.zone) }
     }

@@ -18,16 +18,18 @@ extension Simulator {
         return false
     }
 
-    /// The router that has to translate a reply whose client has moved to `port`, while another port still owns the connection.
-    /// Call this after simulating the request as the server received it.
+    /// Finds the router whose translation a reply lacks, if its client has moved to `port` while another port's entry still
+    /// owns the connection. The reply is untranslated, so it must not be delivered as it is. Call this after simulating the
+    /// request as the server received it.
     mutating func routerOfMovedReply(_ reply: ConnectionTuple, to port: PortIndex) -> Tag? {
         var routers = verdict.translations.map(\.zone)
         for case .translation(_, let zone) in verdict.missed { routers.append(zone) }
         return routers.first { hasOtherOwner(reply, in: $0, than: port) }
     }
 
-    /// Whether rows hold an earlier connection with the tuple of the last simulated opening. Rows must then own the new
-    /// connection too: if an entry owned it, another edge would still use the old rows.
+    /// Whether translation rows of an earlier connection still have the tuple of the last simulated opening, at a port that
+    /// other edges can replace. Rows must then own the new connection too. An entry would exist only at this edge, so another
+    /// edge would translate the new connection's packets by the old rows.
     mutating func followsRows(at port: PortIndex) -> Bool {
         guard portRecords[Int(port.value)].isRouter, let use = verdict.translations.first else { return false }
         return state.translation(use.original, zone: use.zone)?.side == .original
@@ -49,8 +51,9 @@ extension Simulator {
         return owner != fabric.trackingID(of: port)
     }
 
-    /// Whether another port owns connections of clients near this opening's source address, so that the node must check each
-    /// opening for a moved connection. If not, narrows the verdict to a source prefix that has no such clients.
+    /// Whether a client near this opening's source address may have moved here: another port owns connections from its subnet.
+    /// Openings then get no flow, so that the node can check each against those connections. If the result is false, the flow
+    /// may be limited to a source prefix that has no such connections.
     mutating func hasClientMoved(to port: PortIndex) -> Bool {
         let client = original.ipSource
         guard let router = verdict.translations.first?.zone,

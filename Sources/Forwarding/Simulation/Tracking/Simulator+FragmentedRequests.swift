@@ -4,8 +4,8 @@ import FlowTables
 import Topology
 import Wire
 
-/// UDP sessions that begin with a fragmented datagram. Fragments bypass the zones, so the server's node does what a lookup and a
-/// commit do for other requests.
+/// UDP sessions that begin with a fragmented datagram. Fragments bypass conntrack, so no flow can detect a collision in the
+/// server's zone, or create an entry there. The server's node checks and reserves the tuple instead.
 extension Simulator {
     /// Whether the last simulated packet is a UDP datagram that must be fragmented on output, or is a datagram's first fragment.
     package var isFragmentedDatagram: Bool {
@@ -15,8 +15,9 @@ extension Simulator {
         }
     }
 
-    /// Whether the last simulated packet is a fragmented UDP request that firewalls track, without NAT. Its session needs
-    /// reservations, so that unfragmented datagrams and replies don't create entries in addition to the rows.
+    /// Whether the last simulated packet is a fragmented UDP request that firewalls track, without NAT. Fragments bypass
+    /// conntrack, so rows own its session. Without reservations, the session's unfragmented datagrams and replies would look
+    /// like openings, and create entries that track it a second time.
     package var isPlainFragmentedRequest: Bool {
         mutating get {
             verdict.translations.isEmpty && isFragmentedDatagram && !verdict.connections.isEmpty

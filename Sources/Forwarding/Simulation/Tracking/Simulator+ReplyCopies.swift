@@ -4,8 +4,9 @@ import FlowTables
 import Topology
 import Wire
 
-/// Mirrors and captures on the client's side of NAT. On the fast path, a reply is still untranslated when its simulation passes
-/// them. So the owner's host makes their copies, after the lookup in the client's zone has translated the reply.
+/// Mirrors and captures between a NAT router and the client should show translated replies. On the fast path, however, a reply
+/// is translated only at the end of its path, by the client's entry. So the client's host makes these copies, after that
+/// lookup.
 extension Simulator {
     struct CopiesAfterNAT {
         /// The mirror copies, each with the header that it would have if routers did the NAT.
@@ -23,7 +24,10 @@ extension Simulator {
         let request = FlowKey(reply.tuple.reversed, from: reply.etherDestination, to: label.nextHopMAC)
         var trip = RoundTrip(client: client, request: request)
         var result = CopiesAfterNAT()
-        let forward = walk(request, at: client, Assumption(role: .request, target: label.target), &trip)
+        // This request is never sent, so it must not wait for the next hop's MAC, which may have expired while the connection was
+        // idle.
+        let check = Assumption(role: .request, target: label.target, isUnconfirmed: true)
+        let forward = walk(request, at: client, check, &trip)
         if let sent = soleDelivery {
             let translations = verdict.translations
             let assumption = Assumption(
@@ -31,7 +35,7 @@ extension Simulator {
                 entryHost: isPublished(from: client) ? scope.ownEntryNumber : 0,
                 edge: portRecords[Int(client.value)].tunnelKey,
                 translations: translations.isEmpty ? nil : translations,
-                isUnconfirmed: acceptsAnyEdge(forward, from: client, to: sent), loan: forward.loan)
+                isUnconfirmed: acceptsAnyEdge(forward, from: client, to: sent), block: forward.block)
             let found = walk(trip.reply(to: sent, translations), at: sent.port, assumption, &trip)
             if let back = soleDelivery {
                 result.delivered = back.key

@@ -6,11 +6,11 @@ import Wire
 
 /// The conditions under which a connection gets an entry.
 extension Simulator {
-    /// Checks whether the last simulated opening can get an entry: later requests must reach the same server port, and replies
-    /// must reach the client, both with and without NAT on their way. Adds all that the check reads to the verdict's mask and
-    /// tags.
+    /// Checks that the last simulated opening can get an entry, by simulating a later request and a reply. The request must
+    /// reach the same server port, and the reply must come back to the client's zone, or the entry could never translate it.
+    /// Adds all that the check reads to the verdict's mask and tags.
     mutating func roundTripObstacle(
-        from client: PortIndex, _ delivery: Delivery, _ commit: TrackingCommit, _ loan: PortLoan?,
+        from client: PortIndex, _ delivery: Delivery, _ commit: TrackingCommit, _ block: LentBlock?,
         acceptsAnyEdge: Bool
     ) -> TrackingObstacle? {
         if prefersOwnUplink(delivery.port, to: client) { return .asymmetric }
@@ -19,7 +19,7 @@ extension Simulator {
         var trip = RoundTrip(client: client, request: original.reply.reply, steps: current.ruleSteps)
         trip.entryHost = isPublished(from: client) ? scope.ownEntryNumber : 0
         trip.acceptsAnyEdge = acceptsAnyEdge
-        trip.loan = loan
+        trip.block = block
         let obstacle = check(&trip, to: delivery.port, commit.label, knownZones: verdict.connections.map(\.zone))
         (verdict, original, key, written) = saved
         (current.ingressPort, current.ruleSteps) = (client.value, trip.steps)
@@ -32,8 +32,8 @@ extension Simulator {
     /// client's entry would then never see them.
     private mutating func leavesByServersHost(from client: PortIndex, to server: PortIndex) -> Bool {
         guard portRecords[Int(client.value)].isOutside, !isPublished(from: client) else { return false }
-        // Replies are routed back to this host by their source, the provider address. With NAT that fails, because they only get
-        // that source from the client's entry.
+        // The router picks the host for a reply by its source, the provider address. With NAT, a reply has the server's own
+        // source address until the client's entry translates it, so the router wouldn't send it back to this host.
         if isProviderDestination(original.ipDestination, at: client.value) { return !verdict.translations.isEmpty }
         guard portRecords[Int(server.value)].attachment == .remote else { return false }
         let transit = Transit.network(original.ipSource.family)
@@ -46,15 +46,15 @@ extension Simulator {
         var request: FlowKey
         var entryHost: UInt16 = 0
         var acceptsAnyEdge = false
-        var loan: PortLoan?
-        /// The header bits that the round trip's simulations have read, with a reply's source and destination swapped to fit the
-        /// request.
+        var block: LentBlock?
+        /// The header bits that the simulated request and reply have read. The reply's source and destination bits are swapped,
+        /// so that the mask applies to the request.
         var mask = FlowMask()
         var tags: [Tag] = []
         var steps = 0
 
-        /// The reply that the server would send. After DNAT, a server on the client's own network addresses it to the client's
-        /// MAC, even though the request came through a router.
+        /// The reply that the server would send. If DNAT has led to a server on the client's own network, that server replies
+        /// directly to the client's MAC, and not to the router that forwarded the request.
         func reply(to sent: Delivery, _ translations: [TranslationUse]) -> FlowKey {
             var reply = sent.key.reply
             if translations.contains(where: \.isRedirected), reply.etherDestination == request.etherDestination {
@@ -72,7 +72,7 @@ extension Simulator {
     )
         -> TrackingObstacle?
     {
-        let established = Assumption(role: .request, target: label.target, loan: trip.loan)
+        let established = Assumption(role: .request, target: label.target, block: trip.block)
         var found = walk(trip.request, at: trip.client, established, &trip)
         guard found.obstacle == nil, let sent = delivery else { return found.obstacle ?? undeliveredReason }
         let (zones, translations) = (verdict.connections.map(\.zone), verdict.translations)
@@ -80,20 +80,27 @@ extension Simulator {
             !zones.isEmpty || !translations.isEmpty || found.tracksRoute
         else { return .asymmetric }
 
-        // Replies travel without NAT, but the rules on the client's side must also allow them with it.
+        // On the fast path, a reply crosses the routers untranslated, and the client's entry translates it last. Also simulate
+        // it with NAT in the routers, because rules between them and the client must allow the translated reply.
         for isTranslated in translations.isEmpty ? [false] : [false, true] {
             let assumption = Assumption(
                 role: .reply, client: (trip.request.etherSource, trip.client), entryHost: trip.entryHost,
                 edge: portRecords[Int(trip.client.value)].isRouter
                     ? portRecords[Int(trip.client.value)].tunnelKey : nil,
-                translations: isTranslated ? translations : nil, isUnconfirmed: trip.acceptsAnyEdge, loan: trip.loan)
+                translations: isTranslated ? translations : nil, isUnconfirmed: trip.acceptsAnyEdge, block: trip.block)
             found = walk(trip.reply(to: sent, translations), at: sent.port, assumption, &trip)
             if let obstacle = found.obstacle { return obstacle }
             guard let back = delivery else {
                 return undeliveredReason == .undelivered ? .asymmetric : undeliveredReason
             }
-            let expected =
+            var expected =
                 (isTranslated ? nil : translations.first(where: \.isRedirected)?.reply) ?? trip.request.tuple.reversed
+            if !isTranslated, let mark = found.blockMark, let external = translations.first?.reply {
+                // A stateful rule before the SNAT router sees the reply still addressed to the SNAT address, and recognizes the
+                // connection by that. If a floating IP has replaced that address in the request, the reply doesn't carry it.
+                if mark.followsLookup, sent.key.ipSource != external.destination { return .asymmetric }
+                (expected.destination, expected.destinationPort) = (external.destination, external.destinationPort)
+            }
             guard found.maskAtFirstRead != nil, back.key.tuple == expected,
                 back.port == trip.client || mayDetour(by: trip.client, to: back.port),
                 !(trip.acceptsAnyEdge && found.readsTranslations),

@@ -8,7 +8,7 @@ import Wire
 extension Simulator {
     /// The conntrack step, a lookup or a commit, that a packet takes in its receiver's zone.
     ///
-    /// - Parameter host: the ``TrackingScope/EntryHost/number`` of the sender's host.
+    /// - Parameter host: the number that identifies the sender's host, taken from its entry address.
     mutating func arrivalStep(
         _ kind: TunnelKeys.Tracked, _ key: FlowKey, at port: PortIndex, _ zone: UInt16, from host: UInt16
     ) -> TrackingStep {
@@ -33,7 +33,8 @@ extension Simulator {
         return .commit(TrackingCommit(zone: zone, label, for: key))
     }
 
-    /// The port that a reply is for, if no entry has accepted the reply. Such a packet may have to wait for state.
+    /// The port that a packet marked as a reply is for, if the lookup in that port's zone found no entry, or the port has no
+    /// zone. The node may then have to query other hosts for the connection's state before it delivers or drops the packet.
     package mutating func portOfUnknownReply(_ key: FlowKey) -> PortIndex? {
         if let pass = key.trackingPass {
             guard pass.kind == .reply, key.trackingMatch == nil else { return nil }
@@ -47,7 +48,8 @@ extension Simulator {
         return port
     }
 
-    /// Simulates a packet from a tunnel whose key is a port's tunnel key plus a ``TunnelKeys/Tracked`` mark.
+    /// Simulates a tunnel packet whose key has a mark (``TunnelKeys/Tracked``), which says how to track the packet in its egress
+    /// port's zone.
     mutating func arriveTracked(_ packet: borrowing SimulatedPacket, at index: PortIndex, key tunnelKey: UInt32) {
         let port = portRecords[Int(index.value)]
         let kind = TunnelKeys.Tracked(rawValue: (tunnelKey ^ port.tunnelKey) & TunnelKeys.Tracked.mask) ?? .request
@@ -57,8 +59,9 @@ extension Simulator {
         if kind == .edge, host == nil || scope.zones[port.tag] == nil || !key.isTrackable, !removeEdgeHeader() {
             return
         }
-        // If the port has moved, relay a request that needs a collision check marked as a reply, so that the new host delivers it
-        // only to an existing entry. That host would otherwise mistake this host for the request's sender.
+        // If the port has moved, this host relays the packet, and the new host takes this host for its sender. A collision
+        // check there would name the wrong claimant. So mark a request that needs one as a reply, which the new host looks up
+        // but never commits.
         let relayed = scope.hasRecords ? TunnelKeys.Tracked.reply.rawValue : 0
         arrive(
             packet, at: index.value, key: kind.isArbitrated ? tunnelKey ^ kind.rawValue | relayed : tunnelKey)
@@ -79,7 +82,7 @@ extension Simulator {
         verdict.tracking = Tracking(atReceiver: step, isPermanent: true)
     }
 
-    private mutating func includeArrival() {
+    mutating func includeArrival() {
         for field in [FlowField.inPort, .recirculationID, .etherType] { verdict.mask.include(field) }
         if key.etherType == EtherType.ipv4 || key.etherType == EtherType.ipv6 {
             verdict.mask.include(.ipProtocol)
@@ -94,6 +97,7 @@ extension Simulator {
     @inline(never)
     mutating func simulateLookedUp(_ packet: borrowing SimulatedPacket, _ pass: TrackingPass) {
         let port = scope.ports[pass.zone].flatMap(fabric.port)
+        if let port, pass.kind == .commit || pass.kind == .verify { return simulateAttempt(packet, pass, at: port) }
         let match = packet.key.trackingMatch
         var copies: CopiesAfterNAT?
         if let port, let match, scope.hasMirrors, pass.kind == .reply, match.isReply {
@@ -118,12 +122,13 @@ extension Simulator {
             verdict.mask.include(.trackedNextHop)
             guard key.etherSource == match.label.nextHopMAC else { return drop(.foreignSource, at: port.value) }
         }
-        // Accept a reply for a client's entry, and also a packet in the request direction of a server's entry. Both ends have a
-        // server's entry if each of them once took the other for the client.
+        // Deliver a reply that matches a client's entry, and also a packet in the request direction of a server's entry. The
+        // latter is marked as a reply if both ends have a server's entry, because each has once received a packet as a request.
         guard match.label.isClient == match.isReply else { return drop(.filtered, at: port.value) }
         if !match.label.isClient {
-            // This may be a request that the port's previous host has relayed, which doesn't name its claimant. So match this one
-            // connection, and refuse the packet while rival records have its tuple.
+            // This may be a request that the port's previous host has relayed, marked as a reply. It doesn't name its claimant,
+            // so it could belong to another connection with the entry's tuple. Match only this tuple, and drop the packet while
+            // two colliding connections have records for it.
             for field in [FlowField.sourcePort, .destinationPort] { verdict.mask.include(field) }
             verdict.mask.includeSource(prefix: 128)
             verdict.mask.includeDestination(prefix: 128)
@@ -139,9 +144,9 @@ extension Simulator {
             isPermanent: isOwn && !isShared && !isExternal && copies == nil && match.label.isClient)
     }
 
-    /// Delivers a request after the lookup in its server's zone, or returns it to its sender's host after a collision. Only this
-    /// zone can notice that a client uses one source port toward two owners, such as two hosts' published ports, that lead to one
-    /// server.
+    /// Delivers a request after the lookup in its server's zone, or returns it to its sender's host after a collision. For
+    /// example, a client may use one source port toward two hosts' published ports that lead to one server. Each host sees only
+    /// one of the connections, so only the server's zone can notice that their tuples are equal.
     private mutating func deliverRequest(to port: PortIndex, _ pass: TrackingPass) {
         verdict.mask.include(.trackedPeer)
         let (record, label) = (portRecords[Int(port.value)], key.trackingMatch?.label)
@@ -155,7 +160,8 @@ extension Simulator {
             readFlags()
             continuesRows = !key.isSYN
         }
-        // A client's entry can also accept a request, because both ends have one after a simultaneous open.
+        // Whether the entry that was found is this request's own connection, rather than a collision. It may be a client's
+        // entry: if both ends open the connection at the same time, each has one, and receives the other's packets as requests.
         let isOwn = label.map {
             $0.isClient ? pass.kind == .request || pass.kind == .edge : $0.claimant == sender || continuesRows
         }
@@ -167,11 +173,14 @@ extension Simulator {
             } else if label != nil, !isPlain {
                 let known = state.record(of: key.tuple.reversed, sentBy: fabric.trackingID(of: port))?.value
                 let claimant = known?.claimant
-                // Only an answered connection's record proves that the sender owns the tuple. An unanswered one may be the record
-                // of the colliding datagram itself.
+                // The entry has another claimant, but may be stale. A record that names the sender proves that only if its
+                // connection is answered, because the colliding datagram itself may have caused an unanswered record.
                 let isOwner = claimant == sender && known?.phase.isAnswered == true
+                // Return a SYN, or a datagram without that proof, for another source port. Also return a request that rows have
+                // translated, unless a record names rows as the claimant. Those rows may stem from a stray TCP segment, which
+                // must not displace the entry of a connection that is too new to have a record.
                 if key.isSYN || key.ipProtocol == IPProtocol.udp && !isOwner
-                    || pass.kind == .reserved && claimant ?? sender != sender
+                    || pass.kind == .reserved && claimant != sender
                 {
                     return sendBack(from: port, pass)
                 }
@@ -194,7 +203,7 @@ extension Simulator {
             case .published: .published
             case .reserved: .reserved
             case .edge: .edge
-            case .request, .sent, .reply: .shared
+            case .request, .sent, .reply, .commit, .verify: .shared
             }
         if pass.entryHost == scope.ownEntryNumber { return reportCollision(at: port, kind) }
         verdict.isCacheable = false
@@ -233,23 +242,25 @@ extension Simulator {
 
     private var readsNoState: Bool { mutating get { verdict.missed.isEmpty && verdict.translations.isEmpty } }
 
-    /// Decides on a reply whose client has no entry. It is delivered if rows own the connection, or if the rules allow the packet
-    /// anyway, as when two UDP peers with fixed ports keep one end's entry alive after the other end's is gone.
+    /// Decides on a packet that is marked as a reply, but has no entry at its receiver. It is delivered if rows own its
+    /// connection, or if the rules would allow it without state. That happens when two UDP peers use fixed ports, and the
+    /// receiver's entry has expired while the sender's is still in use.
     private mutating func deliverWithoutEntry(_ packet: borrowing SimulatedPacket, to port: PortIndex) {
         let reply = packet.key
         var request = reply.reply
-        // Address the simulated request to this edge's own MAC, because a reply on a detour carries the MAC of another edge.
+        // Simulate the reverse packet, a request, to find the connection's rows. Address it to this edge's own MAC: a reply on
+        // a detour has the source MAC of the edge where it will leave, and the router wouldn't accept that MAC here.
         if fabric.isNamedEdge(port, hasNAT: false) { request.etherDestination = portRecords[Int(port.value)].mac }
         walk(SimulatedPacket(request), at: port)
         var found = verdict
         let isKnown =
-            isKnownConnection && verdict.translations.allSatisfy { $0.original == $0.reply.reversed || $0.isLent }
+            isKnownConnection && verdict.translations.allSatisfy { $0.original == $0.reply.reversed || $0.fitsLoan }
         var isAllowed = isKnown
         if !isKnown, let router = routerOfMovedReply(reply.tuple, to: port) {
             found.missed = [.translation(reply.tuple, zone: router)]
         } else if !isKnown, let peer = soleDelivery {
-            // An unconfirmed reply doesn't say by which edge it came in, so simulate it from each possible edge. All must allow
-            // it.
+            // Check whether the rules allow the packet without state, by simulating it from its sender's port. An unconfirmed
+            // reply doesn't say by which edge it came in, so the rules must allow it from every edge that it could have used.
             let isUnconfirmed = mayBeUnconfirmedReply(peer.key.reply, at: peer.port)
             let mayLackState = isUnconfirmed && verdict.translations.isEmpty || reply.ipProtocol == IPProtocol.udp
             let isStatelessRequest = scope.tracksEqualRoutes && readsNoState
@@ -261,8 +272,8 @@ extension Simulator {
                 found.tags += verdict.tags
                 let back = soleDelivery
                 let isSameWay = back?.port == port && back?.key.etherSource == reply.etherSource
-                // A connection without firewall or NAT state has entries only to choose its route, so allow its replies without
-                // one.
+                // If neither direction meets a stateful rule or NAT, the connection's entries only remember its ECMP route. A
+                // missing entry is then no reason to drop the reply.
                 let needsNoEntry =
                     isStatelessRequest && readsNoState
                     && (isSameWay || fabric.failoverPeers(of: port).contains { $0 == back?.port })
@@ -287,8 +298,9 @@ extension Simulator {
         verdict.connections = (isKnown ? found.connections : []).map {
             ConnectionUse(zone: $0.zone, tuple: $0.tuple.reversed, isNew: false, isReturn: !$0.isReturn)
         }
-        // A loan's flow has translated the reply without using rows, so report the reply as a use of the translation row here.
-        for var use in isKnown ? found.translations.filter(\.isLent) : [] {
+        // Rows own this connection, but a loan's flow has translated the reply without reading them. Count the reply as a use
+        // of the translation row here, or that row would never see the connection's replies.
+        for var use in isKnown ? found.translations.filter(\.fitsLoan) : [] {
             use.isReturn = true
             verdict.translations.append(use)
         }

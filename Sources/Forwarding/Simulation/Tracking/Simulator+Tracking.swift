@@ -35,7 +35,8 @@ extension Simulator {
             if let tuple = Self.tupleOfErrorSender(packet) {
                 walk(packet, at: port, borrowingFor: tuple)
             } else if packet.key.ipFragment == FragmentKind.first, isLingering(port) {
-                // A first fragment borrows no rows, because the later fragments couldn't use them.
+                // The port has moved to another host, so its fragments need rows that outlast this simulation. Rows borrowed
+                // from a record would translate the first fragment but leave nothing by which to translate the later ones.
                 walk(packet, at: port)
                 refuseLingeringOpening(at: port)
             } else {
@@ -58,23 +59,33 @@ extension Simulator {
             simulateFirstPass(packet, at: port, zone)
         } else if state.isRestoring(portRecords[Int(port.value)].tunnelKey), mayLackEntry(packet.key, at: port) {
             walk(packet, at: port)
-            // The packet waits for the zone's restore, unless existing rows apply SNAT to it: such a connection needs no entry.
-            if verdict.translations.allSatisfy({ $0.keepsSource || $0.isNew }) { awaitRestore(of: port) }
+            // Hold the packet until the zone is restored, because an entry that is still missing may own its connection. The
+            // exception is a packet that existing rows translate with SNAT that no lent block could do: no entry can own that.
+            if translationInPlaceOfBlock != nil || verdict.translations.allSatisfy({ $0.keepsSource || $0.isNew }) {
+                awaitRestore(of: port)
+            }
         } else if let assumption = assumption(for: packet.key) {
             guard let obstacle = attempt(packet, at: port, zone, assumption) else { return }
-            // A datagram is retried as an unconfirmed reply only if the rules drop it as an opening. If a rule logs or rejects
-            // the datagram, there is no retry, so that the log or the rejection takes effect.
-            if packet.key.trackingMatch == nil, verdict.drop == .filtered, verdict.logs.isEmpty,
-                mayBeUnconfirmedReply(packet.key, at: port), attemptUnconfirmedReply(packet, at: port, zone)
+            // A UDP reply without an entry looks like an opening. So simulate it again as an unconfirmed reply if it is for a
+            // lent SNAT port, or if the rules have dropped it silently. If a rule logs or rejects any other datagram, that
+            // verdict stays.
+            if packet.key.trackingMatch == nil,
+                meetsLentPort(packet.key)
+                    || verdict.drop == .filtered && verdict.logs.isEmpty && mayBeUnconfirmedReply(packet.key, at: port),
+                attemptUnconfirmedReply(packet, at: port, zone)
             {
                 return
             }
             fallBackToRows(packet, at: port)
+            // Rows translate this connection because the client's lent block has no free port. Install no flow for it: the
+            // block's flow matches the same packets, and flows have no priorities to decide between the two.
+            if isBlockFull { verdict.isCacheable = false }
             verdict.obstacle = obstacle
-            // The reply's edge has failed, and rows will replace that edge's entry. Until they arrive, cache no flow that would
-            // forward replies without NAT.
+            // The edge whose entry translated this connection's replies has failed, and a takeover will replace the entry with
+            // rows. A flow that is installed before those rows arrive would send replies to the client untranslated.
             if obstacle == .lostEdge { avoidFlowWithoutNAT(packet.key) }
-        } else if packet.key.trackingMatch == nil, mayBeUnconfirmedReply(packet.key, at: port) || meetsLoan(packet.key)
+        } else if packet.key.trackingMatch == nil,
+            mayBeUnconfirmedReply(packet.key, at: port) || meetsLentPort(packet.key)
         {
             begin(packet)
             if !attemptUnconfirmedReply(packet, at: port, zone) { fallBackToRows(packet, at: port) }
@@ -91,12 +102,14 @@ extension Simulator {
         for case .translation in verdict.missed { verdict.isCacheable = false }
     }
 
-    /// Whether a packet in a zone that is being restored may still lack its proper entry, even if the lookup has found one.
+    /// Whether a packet must be treated as having no entry while its zone is restored. Besides a lookup that found nothing,
+    /// that covers SYNs and replies that found a server's reservation, because what they found may belong to an earlier
+    /// connection.
     private func mayLackEntry(_ key: FlowKey, at port: PortIndex) -> Bool {
         guard let match = key.trackingMatch, !key.isSYN else { return true }
         guard match.isReply, match.label.isReservation, !match.label.isClient else { return false }
-        // A server's reservation may have been made from the rows of a connection that has ended. Trust it only if a
-        // reservation's record confirms it.
+        // The reply has found a server's reservation, which may stem from the rows of an earlier connection with this tuple. It
+        // counts as the right entry only if the tuple's current record is also that of a reservation.
         return state.record(of: key.tuple, sentBy: fabric.trackingID(of: port))?.value.label.isReservation != true
     }
 
@@ -105,10 +118,13 @@ extension Simulator {
         scope.hasRecords && fabric.ports[Int(port.value)].attachment == .remote
     }
 
-    /// Drops a packet that would begin a translated connection without SNAT from a port that has moved to another host. Only the
-    /// port's zone on the new host may allocate that tuple.
+    /// Drops a packet from a port that has moved to another host, if it would begin a translated connection that needs a
+    /// reservation. The port's zone is now on the new host, which could give the same tuple to another connection.
     private mutating func refuseLingeringOpening(at port: PortIndex) {
-        if fabric.isTrackable(port), verdict.translations.contains(where: { $0.isNew && $0.keepsSource }) {
+        let needsReservation = reservesSNAT
+        if fabric.isTrackable(port),
+            verdict.translations.contains(where: { $0.isNew && ($0.keepsSource || needsReservation) })
+        {
             refuse(.notHere)
         }
     }
@@ -140,10 +156,11 @@ extension Simulator {
         var (mask, tags) = (FlowMask(), [fabric.tag(port)])
         if !isInGroup {
             let found = walk(packet, at: port, assuming: Assumption(role: .request, target: 0))
-            // A barrier holds only packets that were looked up. So during a restore, a packet with an obstacle is looked up too.
+            // While the zone is restored, a packet that seems to need rows may belong to an entry that is still missing. Look
+            // it up too, because the barrier can hold only packets that were looked up.
             let mayWait = found.obstacle != nil && state.isRestoring(portRecords[Int(port.value)].tunnelKey)
             guard let read = found.maskAtFirstRead ?? (mayWait ? verdict.mask : nil) else {
-                if found.loan != nil, !packet.key.isSYN, attemptUnconfirmedReply(packet, at: port, zone) { return }
+                if found.lentTarget != nil, attemptUnconfirmedReply(packet, at: port, zone) { return }
                 if found.statelessObstacle != nil { fallBackToRows(packet, at: port) }
                 return
             }
@@ -199,8 +216,9 @@ extension Simulator {
             // Keep waiting for this ECMP route's next hop. Falling back to rows might send the packet by another route.
             if found.isSpread, verdict.wait != nil { return nil }
             guard packet.key.trackingMatch != nil, verdict.outputs.isEmpty else { return undeliveredReason }
-            // The packet has an entry, but is dropped, answered by a device, or waits for a neighbor. That is no reason for a
-            // hand-over, so keep the verdict, for this one connection only.
+            // The packet has an entry but no output: it is dropped, answered by a device, or waits for a neighbor's MAC. An
+            // obstacle would hand its connection over to rows for good. So keep the verdict instead, and match only this
+            // connection's tuple.
             for field in [FlowField.sourcePort, .destinationPort] { verdict.mask.include(field) }
             verdict.mask.includeSource(prefix: 128)
             verdict.mask.includeDestination(prefix: 128)
@@ -222,20 +240,22 @@ extension Simulator {
         var mayMeetMovedConnections = false
         if found.role == .reply {
             if found.isUnconfirmed, !answersOutboundRequest(found, from: port, to: delivery) { return .asymmetric }
-            // Keep only the mirror copies from before NAT. The owner's host makes the others: see `copiesAfterNAT`.
+            // Keep only the mirror copies from before NAT. The client's host makes the others, after its entry translates the
+            // reply.
             verdict.copies.removeSubrange((found.copiesBeforeNAT ?? verdict.copies.count)...)
         } else {
             guard scope.hasRecords else { return .oldFormat }
             let anyEdge = acceptsAnyEdge(found, from: port, to: delivery)
             if found.isSpread, !anyEdge { return .equalRoutes }
-            guard var commit = clientCommit(to: delivery, in: zone, found.loan) else { return .severalTranslations }
+            guard var commit = clientCommit(to: delivery, in: zone, found) else { return .severalTranslations }
             if let label = packet.key.trackingMatch?.label {
                 if anyEdge, hasChangedOnlyEdge(from: label.peer, to: delivery.port) { commit.label.peer = label.peer }
                 guard (label.peer, label.target) == (commit.label.peer, commit.label.target) else {
                     return .otherTarget
                 }
             } else {
-                if let obstacle = roundTripObstacle(from: port, delivery, commit, found.loan, acceptsAnyEdge: anyEdge) {
+                if let obstacle = roundTripObstacle(from: port, delivery, commit, found.block, acceptsAnyEdge: anyEdge)
+                {
                     return obstacle
                 }
                 // A SYN from an edge skips the check for connections that have moved from another edge: a SYN continues no
@@ -243,17 +263,19 @@ extension Simulator {
                 let isArbitrated = packet.key.isSYN && fabric.isNamedEdge(port, hasNAT: true)
                 if !isArbitrated && meetsMovedConnection(at: port) || followsRows(at: port) { return .otherOwner }
                 guard admitsEntry(of: fabric.owner(of: port, serving: delivery.port), &tracking) else { return nil }
+                if case .source = commit.nat { tracking.block = found.block }
                 mayMeetMovedConnections = !isArbitrated && hasClientMoved(to: port)
             }
             (tracking.atSender, kind) = (.commit(commit), requestKind(from: port, delivery))
-            // If replies may come in by any edge, TCP needs no entry at the edge where it leaves. UDP still gets one, because
-            // rules could mistake its unconfirmed replies for openings.
-            if anyEdge, original.ipProtocol == IPProtocol.tcp { kind = nil }
+            // If replies may come in by any edge, the exit needs no entry: they pass as unconfirmed replies. UDP without a lent
+            // port still commits one there, because a datagram without an entry is first simulated as an opening, and rules for
+            // new connections could then apply to a reply.
+            if anyEdge, original.ipProtocol == IPProtocol.tcp || found.lentTarget != nil { kind = nil }
             if kind == .edge, !addEdgeHeader(port, lastHop: found.lastHop, delivery) { return .port }
         }
         if let kind { addArrival(kind, delivery, &tracking) }
-        // Match exact addresses, so that `observe` can report them. A wide flow that logs nothing does so only for addresses that
-        // belong to the sending or the receiving port.
+        // Match exact addresses, because `selvage observe` lists traffic by what flows match. A wide flow that logs nothing
+        // matches only the addresses that belong to the sending or the receiving port.
         let isLogged = !verdict.logs.isEmpty
         if !isWide || isLogged || has(original.ipSource, port) { verdict.mask.includeSource(prefix: 128) }
         if !isWide || isLogged || has(delivery.key.ipDestination, delivery.port) {
@@ -265,17 +287,22 @@ extension Simulator {
         if found.role == .opening && isDecidedByNode || committedTarget != nil { verdict.isCacheable = false }
         verdict.learned.removeAll(where: \.isOfConnection)
         if found.target == nil { verdict.learned += verdict.translations.compactMap(\.balance).map(Learned.balance) }
+        if let block = tracking.block {
+            verdict.learned.append(.block(block))
+            if state.isCrowded(block) { verdict.isCacheable = false }
+        }
         if found.target == nil, found.role == .opening, let loan = found.loan { verdict.learned.append(.loan(loan)) }
         (verdict.connections, verdict.translations, verdict.tracking) = ([], [], tracking)
         return nil
     }
 
-    /// Refuses the last simulated opening if a quota or the table has no room for it.
+    /// Whether the last simulated opening may get an entry. If the conntrack table or a quota has no room for it, changes the
+    /// verdict to a drop and returns false.
     private mutating func admitsEntry(of owner: ConnectionOwner, _ tracking: inout Tracking) -> Bool {
         var shortage = state.hasRoomForEntries(of: owner.tenant) ? nil : Shortage(.conntrack, of: owner.tenant)
         if shortage == nil, state.isCounted(owner.tenant) {
             tracking.needsRecord = true
-            // Only quotas can refuse an entry. Ignore a full row table, because entries take no room in it.
+            // Of the limits on rows, only quotas also apply to an entry. A full row table doesn't, as entries take no room in it.
             shortage = verdict.learned.lazy.filter(\.isOfConnection)
                 .compactMap { [state] in state.shortage(for: $0, owner: owner) }.first { $0.resource.isQuota }
         }
@@ -301,8 +328,9 @@ extension Simulator {
         return nil
     }
 
-    /// How to mark the last simulated request in the tunnel key. The mark tells the server's zone whether to check for a
-    /// collision, because only that zone can tell whether another owner has the same tuple.
+    /// Chooses the tunnel key's mark for the last simulated request. If another claimant could send the same tuple to this
+    /// server, the mark makes the server's host look the request up before it commits, because only the server's zone sees both
+    /// connections.
     mutating func requestKind(from port: PortIndex, _ delivery: Delivery) -> TunnelKeys.Tracked {
         if isPublished(from: port) { return .published }
         if fabric.isNamedEdge(port, hasNAT: !verdict.translations.isEmpty) { return .edge }
@@ -323,7 +351,8 @@ extension Simulator {
         verdict.tags.append(TrackingScope.tag)
     }
 
-    /// The delivery of the last simulated packet, if it is a request that rows translate without SNAT.
+    /// The egress port and final header of the last simulated packet, if it is a request that rows translate without SNAT. It
+    /// needs a reservation, because a zone doesn't see rows and could otherwise give the same tuple to another connection.
     var reservedDelivery: Delivery? {
         mutating get {
             guard !verdict.translations.isEmpty, verdict.translations.allSatisfy({ !$0.isReturn && $0.keepsSource })
@@ -332,8 +361,8 @@ extension Simulator {
         }
     }
 
-    /// Like ``reservedDelivery``, but `nil` if the request leaves by the port where it came in. That port's zone already has the
-    /// translated tuple, in the client's reservation.
+    /// Like ``reservedDelivery``, for the reservation in the server's zone. `nil` if the request leaves by its ingress port:
+    /// client and server then share one zone, where the client's reservation already holds the tuple.
     var deliveryReservedAtServer: Delivery? {
         mutating get {
             guard let delivery = reservedDelivery, delivery.port.value != current.ingressPort else { return nil }
@@ -349,18 +378,23 @@ extension Simulator {
     package func has(_ address: IPAddress, _ index: PortIndex) -> Bool { fabric.has(address, index, state) }
 
     /// The client's entry for the last simulated request; `nil` if one entry can't do its NAT.
-    mutating func clientCommit(to delivery: Delivery, in zone: UInt16, _ loan: PortLoan?) -> TrackingCommit? {
+    mutating func clientCommit(to delivery: Delivery, in zone: UInt16, _ found: Assumption) -> TrackingCommit? {
         var label = TrackingLabel(isClient: true, peer: portRecords[Int(delivery.port.value)].tunnelKey)
-        label.target = loan?.target ?? 0
+        label.target = found.lentTarget ?? 0
         (label.clientMAC, label.nextHopMAC) = (original.etherSource, original.etherDestination)
         verdict.mask.include(.etherSource)
         verdict.mask.include(.etherDestination)
         label.isDNS = isDNS(original)
         var commit = TrackingCommit(zone: zone, label, for: original)
-        // One entry can't replace several translations, even those that only note a direct connection to a router's NAT target:
-        // no zone would keep the tuple unique between the routers.
+        // Leave a connection that several routers translate to rows. An entry knows only the first and the last tuple, so
+        // nothing would keep the tuple between the routers unique. This also counts a router's row that rewrites nothing, and
+        // only marks a direct connection to a server that DNAT also leads to.
         if verdict.translations.count > 1 { return nil }
-        if !verdict.translations.isEmpty, loan == nil { commit.nat = .uniquePort }
+        if found.lentTarget == nil {
+            if !verdict.translations.isEmpty { commit.nat = .uniquePort }
+        } else if let block = found.block {
+            commit.nat = .source(block.address, ports: block.ports)
+        }
         for use in verdict.translations where use.isRedirected {
             guard use.original == original.tuple, use.reply.reversed == delivery.key.tuple else { return nil }
             commit.nat = .destination(use.reply.source, port: use.reply.sourcePort)
@@ -386,7 +420,8 @@ extension Simulator {
         }
     }
 
-    /// The verdict's only delivery; `nil` unless one flow can carry out the verdict for many connections.
+    /// The packet's egress port and final header. `nil` unless there is exactly one output, without a VLAN tag, and one flow can
+    /// apply the verdict to many connections.
     var delivery: Delivery? {
         mutating get {
             guard isGeneral, let found = soleDelivery, !found.key.hasVLAN else { return nil }
@@ -423,8 +458,8 @@ extension Simulator {
         }
     }
 
-    /// Simulates a SYN as a new connection, ignoring existing rows. Returns whether the rules drop it silently, with a verdict
-    /// that one flow can apply to many SYNs.
+    /// Simulates a SYN as a new connection, ignoring existing rows. Returns true if the rules drop it without a log or a reply,
+    /// and would do so for every SYN that the verdict's mask matches. One flow can then drop them all without upcalls.
     package mutating func simulateRefused(_ packet: borrowing SimulatedPacket, at port: PortIndex) -> Bool {
         guard packet.key.isSYN, packet.key.ipFragment == FragmentKind.none, packet.key.trackingMatch == nil else {
             return false
@@ -443,6 +478,7 @@ extension Simulator {
     {
         assumed = assumption
         walk(packet, at: port)
+        finishBlock()
         return assumed.take() ?? assumption
     }
 }

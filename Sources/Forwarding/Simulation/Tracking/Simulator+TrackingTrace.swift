@@ -75,7 +75,7 @@ extension Simulator {
         drop(.noRoom, at: port.value)
     }
 
-    /// The owner whose quotas the connection of the last simulated packet counts against.
+    /// The port and tenant whose quotas the last simulated packet's connection counts against.
     package mutating func chargedOwner(at port: PortIndex) -> ConnectionOwner {
         // Prefer the simulation's ingress to `port`, because the packet may be on its way back from a service chain.
         let sender = ingress ?? port
@@ -109,9 +109,13 @@ extension Simulator {
         var detail = ""
         if !verdict.logs.isEmpty {
             detail = ", and the node logs its first packet"
-        } else if !verdict.isCacheable {
+        } else if !verdict.isCacheable, verdict.tracking?.block.map({ state.isCrowded($0) }) != true {
             let isBalanced = verdict.learned.contains { if case .balance = $0 { true } else { false } }
             detail = isBalanced ? ", and the node chooses its pool member" : ", and the node counts it for a quota"
+        }
+        if let block = verdict.tracking?.block {
+            let ports = PortRange(block.ports.lowerBound, block.ports.upperBound)
+            detail += "; its SNAT port is not the one above, but one of the lent block \(ports)"
         }
         return ("fast path: the datapath tracks the connection" + detail, nil)
     }

@@ -7,26 +7,27 @@ import Wire
 /// Outbound connections whose replies may come in by any edge. Only the client's zone has their state: an edge forwards whatever the
 /// rules allow as a reply, and that zone delivers it if it knows the connection.
 ///
-/// These are the connections with a ``PortLoan``, and those without stateful NAT that leave a router with several edges and go
+/// These are the connections with a lent SNAT port, and those without stateful NAT that leave a router with several edges and go
 /// from an ephemeral source port to a lower destination port. The test of port numbers keeps the requests of nearly all inbound
 /// connections from being taken for replies.
 extension Simulator {
     /// Whether the last simulated request belongs to an outbound connection whose replies may come in by any edge.
     mutating func acceptsAnyEdge(_ found: Assumption, from client: PortIndex, to delivery: Delivery) -> Bool {
-        if found.loan != nil { return true }
+        if found.lentTarget != nil { return true }
         return scope.hasRecords && verdict.translations.isEmpty && !found.readsTranslations
             && !portRecords[Int(client.value)].isRouter && fabric.isNamedEdge(delivery.port, hasNAT: false)
             && hasClientPorts(original, asReply: false)
     }
 
-    /// Whether an outbound connection that now leaves by `exit` has only changed its edge: its original edge, with the tunnel key
-    /// `key`, is on the same router or has been removed.
+    /// Whether an outbound connection that now leaves by `exit` can keep its entry, although the label names another port, with
+    /// the tunnel key `key`. It can if that port is on the same router or has been removed, because only the route has changed.
     mutating func hasChangedOnlyEdge(from key: UInt32, to exit: PortIndex) -> Bool {
         portRecords[Int(exit.value)].isRouter
             && fabric.port(ofKey: key).map { fabric.device(of: $0) == fabric.device(of: exit) } != false
     }
 
-    /// Whether a packet's TCP or UDP port is ephemeral on the client's side, and below the ephemeral range on the server's side.
+    /// Whether the TCP or UDP ports look like those of an outbound connection: ephemeral (32,768 or above) at the client, and
+    /// lower at the server. An edge without state relies on this to tell replies from inbound requests.
     mutating func hasClientPorts(_ packet: FlowKey, asReply: Bool) -> Bool {
         let ephemeral = PortRange(Self.firstFreePort, .max)
         return readPort(packet.sourcePort, isSource: true, in: ephemeral) != asReply
@@ -34,14 +35,14 @@ extension Simulator {
     }
 
     /// Whether a packet without an entry may be an unconfirmed reply, judging by its edge and port numbers. Doesn't consider
-    /// loans.
+    /// lent ports.
     mutating func mayBeUnconfirmedReply(_ packet: FlowKey, at port: PortIndex) -> Bool {
         scope.hasRecords && !packet.isSYN && packet.destinationPort >= Self.firstFreePort
             && packet.sourcePort < Self.firstFreePort && fabric.isNamedEdge(port, hasNAT: false)
     }
 
     /// Simulates a packet without an entry as an unconfirmed reply. Returns whether the caller should use the verdict. Either
-    /// way, the verdict keeps the previous simulation's mask and tags.
+    /// way, the verdict keeps the previous simulation's mask and tags, because what that simulation read has led to this one.
     @inline(never)
     mutating func attemptUnconfirmedReply(_ packet: borrowing SimulatedPacket, at port: PortIndex, _ zone: UInt16)
         -> Bool
@@ -53,24 +54,26 @@ extension Simulator {
         readFlags()
         // Accept a verdict that waits for the client's MAC only if the packet is for a lent port. Otherwise a port scan could
         // fill the neighbor resolution queue behind a firewall.
-        return obstacle == nil && verdict.tracking?.role == .reply || verdict.wait != nil && meetsLoan(packet.key)
+        return obstacle == nil && verdict.tracking?.role == .reply || verdict.wait != nil && meetsLentPort(packet.key)
     }
 
     /// Checks the last simulated unconfirmed reply: a request of the client with the reverse tuple must leave where the reply
     /// came in. Without this check, a packet with a forged source could reach one of the client's other connections.
     mutating func answersOutboundRequest(_ found: Assumption, from edge: PortIndex, to client: Delivery) -> Bool {
-        guard found.loan != nil || !found.readsTranslations && hasClientPorts(original, asReply: true) else {
+        guard found.lentTarget != nil || !found.readsTranslations && hasClientPorts(original, asReply: true) else {
             return false
         }
         let saved = (verdict: verdict, original: original, key: key, written: written)
         var trip = RoundTrip(client: client.port, request: client.key.reply, steps: current.ruleSteps)
-        let assumption = Assumption(role: .request, target: found.loan?.target ?? 0, isUnconfirmed: true)
+        if let block = found.block { trip.request.ipSource = block.client }
+        let assumption = Assumption(
+            role: .request, target: found.lentTarget ?? 0, isUnconfirmed: true, block: found.block)
         let request = walk(trip.request, at: client.port, assumption, &trip)
         var isAnswer = false
         if request.obstacle == nil, let sent = delivery, acceptsAnyEdge(request, from: client.port, to: sent) {
             isAnswer =
                 sent.key.tuple == saved.original.tuple.reversed
-                && (found.loan != nil || sent.port == edge || fabric.failoverPeers(of: edge).contains(sent.port))
+                && (found.lentTarget != nil || sent.port == edge || fabric.failoverPeers(of: edge).contains(sent.port))
                 && saved.verdict.connections.allSatisfy { use in verdict.connections.contains { $0.zone == use.zone } }
         }
         (verdict, original, key, written) = saved

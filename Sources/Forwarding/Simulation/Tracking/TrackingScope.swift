@@ -4,25 +4,28 @@ import FlowTables
 import Topology
 import Wire
 
-/// What a host's datapath tracks. A verdict that depends on a port's zone carries that port's tag, and one that depends on other
-/// parts of the scope carries ``tag``.
+/// The ports whose connections a host's datapath tracks, and the tracking features that the cluster supports. A flow that depends
+/// on a port's zone is tagged with that port. A flow that depends on any other field here is tagged with ``tag``.
 package struct TrackingScope: Sendable, Equatable {
     /// A host that may publish ports.
     package struct EntryHost: Sendable, Equatable {
         package var name: String
-        /// The number of the host's entry address, the router address to which it forwards connections for its published ports.
+        /// Identifies the host's entry address: the router address to which the host forwards connections for its published
+        /// ports. A server's label stores this number, so that replies return through the same host.
         package var number: UInt16
 
         package init(name: String, number: UInt16) { (self.name, self.number) = (name, number) }
     }
 
-    /// Whether the cluster has ``TunnelKeys/trackingFormat``.
+    /// Whether the cluster is upgraded to a format in which all nodes understand the tracking marks in tunnel keys.
     package var isAllowed = false
-    /// Whether the cluster has ``TunnelKeys/recordsFormat``. Until it does, rows own all connections that begin on this host.
+    /// Whether the cluster is upgraded to a format in which all nodes replicate entries as records. Until then, rows own all
+    /// connections that begin on this host.
     package var hasRecords = false
     var hasOlderNodes: Bool { isAllowed && !hasRecords }
-    /// Whether the cluster has ``equalRoutesFormat``.
-    package var tracksEqualRoutes = false
+    /// Whether the cluster is upgraded to a format in which all nodes support lent blocks (``blocksFormat``).
+    package var lendsBlocks = false
+    var tracksEqualRoutes: Bool { lendsBlocks }
     /// Whether the topology has mirrors or captures, which may want copies of replies after NAT.
     package var hasMirrors = false
     /// The kernel modules or options whose absence leaves ports of this host without a zone.
@@ -34,13 +37,13 @@ package struct TrackingScope: Sendable, Equatable {
     package var ownEntryNumber: UInt16 = 0
     /// The hosts that may publish ports, by the source address of their tunnel packets.
     package var entryHosts: [IPAddress: EntryHost] = [:]
-    /// The other hosts' names by their ``RowStamp/origin``.
+    /// The other hosts' names, by the number with which each host stamps the rows that it writes (``RowStamp/origin``).
     package var hostsByOrigin: [UInt16: String] = [:]
 
     package static let tag = Tag(bits: 0x7ac4_0000_0000_003b)
-    /// The first command format in which all nodes create entries for a connection whose only state is its choice of a static
-    /// route.
-    package static let equalRoutesFormat: UInt8 = 16
+    /// The first command format in which all nodes know a ``LentBlock``, and create entries for a connection whose only state is
+    /// its choice of a static route.
+    package static let blocksFormat: UInt8 = 16
 
     package init() {}
 }
@@ -65,19 +68,22 @@ package struct Tracking: Sendable {
 
     /// The conntrack step in the sender's zone, which runs before the flow rewrites the packet.
     package var atSender: TrackingStep?
-    /// The conntrack step in the zone of a local receiver. If it is a lookup, the flow doesn't output the packet: the next pass
-    /// does.
+    /// The conntrack step in the zone of a local receiver. If it is a lookup, this flow doesn't output the packet: the flow that
+    /// matches the lookup's result does.
     package var atReceiver: TrackingStep?
     /// The role that the simulation assumed for the packet. `nil` for a lookup, on arrival at the receiver, and if rows own the
     /// connection.
     package var role: Role?
     /// Whether the connection needs its record at once, because a pool or a quota counts it.
     package var needsRecord = false
-    /// Whether the flow is wide, because its sender is busy. See ``Simulator/isSenderBusy``.
+    /// Whether the flow is wide: its sender is busy, so the flow serves many connections instead of matching exact addresses.
     package var isWide = false
     /// Whether the flow serves all connections of a port, and so doesn't expire.
     package var isPermanent = false
     package var task: Task?
+    /// The lent block from which conntrack chooses the new entry's SNAT port. The commit fails silently if the block is full,
+    /// so the flow looks the packet up again afterward, and a miss reaches the node.
+    package var block: LentBlock?
 }
 
 /// The reason why the node tracks a connection instead of the datapath.
@@ -87,7 +93,7 @@ package enum TrackingObstacle: String, Sendable {
     case port =
         "a port has a service chain, is in a stateful port group with ports of other devices, or has no conntrack zone"
     case kernel = "the kernel of the server's host lacks a conntrack feature; selvage status names it"
-    case sourceNAT = "a router applies SNAT to it, and only busy workloads borrow TCP ports for the fast path"
+    case sourceNAT = "a router applies SNAT to it, and the workload has no block of ports that serves it"
     case equalRoutes = "it takes an ECMP route that the node has to choose for each connection"
     case mayBeReply = "it could be the reply to a translated connection"
     case floatingOwner = "it goes from outside to the private address of a floating IP"
@@ -105,52 +111,64 @@ struct Assumption {
     var role: Tracking.Role
     /// The NAT target in the label of an existing entry; `nil` for a new connection.
     var target: UInt32?
-    /// The entry's tuple after NAT, if the simulation is for its record.
+    /// The tuple after NAT of an existing entry, when the collector simulates the entry's path to write its record. The
+    /// simulation then uses the server and source port that conntrack has actually chosen.
     var translated: ConnectionTuple?
     /// For simulated replies to a new connection: the client's MAC and port, which are used if they haven't been learned yet.
     var client: (mac: MACAddress, port: PortIndex)?
-    /// For replies: the number of the host whose published port the connection came in by. See ``TrackingLabel/peer``.
+    /// For replies: the number of the host whose published port the connection came in by, from the label of the server's entry.
     var entryHost: UInt16 = 0
-    /// For replies: the tunnel key of the edge where the connection came in. See ``TrackingLabel/edge``.
+    /// For replies: the tunnel key of the edge where the connection came in, from the label of the server's entry.
     var edge: UInt32?
     /// For replies: the rows by which routers translate the reply. If `nil`, it stays untranslated, for the client's entry to
     /// translate.
     var translations: [TranslationUse]?
-    /// Whether the packet is a reply without an entry at its ingress, or the request that checks one. See
-    /// `Simulator+UnconfirmedReplies.swift`.
+    /// For the reply role: whether the packet is an unconfirmed reply. For the request role: whether the request is only
+    /// simulated to find a reply's path, and never sent (see ``needsOnlyPath``).
     var isUnconfirmed = false
-    /// The loan that translates the packet. If the caller sets it, the simulation treats that loan as already granted.
-    var loan: PortLoan?
+    /// The block that translates the packet. If the caller sets it, the simulation treats that block as lent.
+    var block: LentBlock?
 
-    /// The verdict's mask when the simulation first read connection state; `nil` if it read none. The assumption has no effect
-    /// before that point.
+    /// The verdict's mask when a device first needed connection state; `nil` if none did. These header bits alone decide that a
+    /// packet needs a conntrack lookup, so the flow that does the lookup needn't match those that are read later.
     var maskAtFirstRead: FlowMask?
     var obstacle: TrackingObstacle?
-    /// Whether a router would have looked the packet up among its translations before routing it.
+    /// The identifier of the lent block or loan that provides the connection's SNAT port. It becomes the target in the entry's
+    /// label.
+    var lentTarget: UInt32?
+    var loan: PortLoan?
+    var blockMark: Simulator.BlockMark?
+    /// Whether a router needed its translation rows before routing the packet, as for DNAT. The connection's replies then can't
+    /// come in by just any edge, as unconfirmed replies.
     var readsTranslations = false
-    /// Whether a few bits of the port numbers have chosen among ECMP routes.
+    /// Whether an ECMP route was chosen by the fast path's hash. It reads only a few bits of the TCP or UDP ports, so that one
+    /// flow serves many connections.
     var isSpread = false
     /// Whether the ECMP routes to choose from were static routes.
     var isSpreadOverStaticRoutes = false
-    /// Whether the choice among static routes counts as connection state, so that the connection needs entries as for a stateful
-    /// rule.
+    /// Whether the connection gets entries just to remember its choice among static ECMP routes, even without a firewall or
+    /// NAT. The server's entry names the edge where requests came in, so that replies leave by it.
     var tracksRoute = false
-    /// The port by which the packet left its last router.
+    /// The port by which the packet left its last router. An ``EdgeHeader`` replaces a request's source MAC in the tunnel, and
+    /// names this port so that the server's host can restore the MAC.
     var lastHop: Int32?
-    /// Whether the node chooses the pool member for each connection.
+    /// Whether the node must choose the pool member for each connection, as for session affinity. Openings then get no flow,
+    /// because a flow would send later connections to the same member.
     var isBalancedByNode = false
     var needsRecord = false
     /// Whether the entry's server has left its pool.
     var isServerRemoved = false
-    /// For replies: the number of mirror copies before the first router that might translate them.
+    /// For replies: the number of mirror copies made before the first router that might translate the reply. Later copies have
+    /// to show the translated reply, so the client's host makes them after its entry has done the NAT.
     var copiesBeforeNAT: Int?
-    /// For replies: the port by which they entered the first router that might translate them.
+    /// For replies: the port by which they entered the first router that might translate them. That router sends any ICMP error
+    /// or reset, because later routers see the reply untranslated and have no route to its source.
     var portBeforeNAT: Int32?
 
     /// Whether the simulation only finds a path and sends no packet, so that it needn't know the MAC of an edge's next hop.
     var needsOnlyPath: Bool { translated != nil || isUnconfirmed && role == .request }
 
-    /// The obstacle for a connection that gets no entries. Static ECMP routes then count as one, because only rows can send the
-    /// replies of inbound connections back by the route they came.
+    /// The reason to use rows for a connection that gets no entries; `nil` if it needs no state at all. Static ECMP routes are
+    /// such a reason: without entries, only rows can send replies back by the route that their requests came in by.
     var statelessObstacle: TrackingObstacle? { obstacle ?? (isSpreadOverStaticRoutes ? .equalRoutes : nil) }
 }

@@ -29,6 +29,30 @@ extension Simulator {
         return nil
     }
 
+    /// See ``SourceRequest/redirected``.
+    mutating func redirectedPorts(for request: SourceRequest, _ view: UnsafePointer<TranslationView>) -> [PortRange] {
+        let (addresses, ipProtocol) = (
+            request.first...request.first.advanced(by: request.count - 1), request.tuple.ipProtocol
+        )
+        var ports: [PortRange] = []
+        for rule in view.pointee.forwarded.redirections where rule.ipProtocol ?? ipProtocol == ipProtocol {
+            if rule.addresses.map({ $0.contains(request.first) || addresses.contains($0.address) }) != false {
+                ports.append(rule.ports)
+            }
+        }
+        if view.pointee.frontends.isEmpty { return ports }
+        for address in (0..<request.count).lazy.map(request.first.advanced)
+        where view.pointee.frontends.holds(address).isMember {
+            var next = Int(request.ports.first)
+            while next <= request.ports.last {
+                let (frontend, range) = view.pointee.frontends.find(address, UInt16(next), ipProtocol)
+                if frontend != nil { ports.append(range) }
+                next = max(next, Int(range.last)) + 1
+            }
+        }
+        return ports
+    }
+
     /// Whether the packet is a datagram that a host sends to a published port's own workload, and so the reply to that workload's
     /// egress. When the host has forgotten the session, the peer's next datagram arrives at the published port. State for this one
     /// would then collide with it.

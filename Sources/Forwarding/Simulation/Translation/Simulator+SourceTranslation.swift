@@ -71,7 +71,7 @@ extension Simulator {
         if assumed != nil, let target {
             let request = sourceRequest(target, key.tuple, place, toward: next)
             if let request, forwardedSource(for: request, view) != nil { return obstruct(.sourceNAT) }
-            return translateByLoan(request, place)
+            return translateToLentPort(request, view, place)
         }
         guard key.ipFragment != FragmentKind.later else { return refuse(.fragmentUnknown, place) }
         if !current.translating.isLookedUp {

@@ -105,7 +105,7 @@ extension Simulator {
             }
         }
         guard let target else {
-            if mayReturn, assumed != nil { return translateReplyByLoan(place) }
+            if mayReturn, assumed != nil { return steerToBorrower(place) }
             if mayReturn, current.translating.match == nil, isForLentPort(place) {
                 return refuse(.noTranslation, place)
             }

@@ -137,6 +137,8 @@ package enum PortBlock {
     /// Blocks of an address.
     package static let count: UInt32 = 1024
 
+    package static func block(of port: UInt16) -> UInt32 { UInt32(port) / UInt32(size) }
+
     /// Blocks that hold ports of a range.
     package static func blocks(of range: PortRange) -> Range<UInt32> {
         UInt32(range.first) / UInt32(size)..<UInt32(range.last) / UInt32(size) + 1

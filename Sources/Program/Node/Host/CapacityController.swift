@@ -90,7 +90,7 @@ extension Alarm {
                     "further packets may be dropped",
                     "look for a slow or unreachable host with selvage state peers, and for a flood with selvage observe"
                 )
-            case .loans: ("further busy workloads use SNAT on the slow path", "spread them over more routers")
+            case .loans: ("further workloads use SNAT on the slow path", "spread them over more routers")
             case .serverPorts:
                 ("new connections to that server are refused", "add pool members, or shorten the tenant's `timeouts`")
             case .dnsQueries:

@@ -40,13 +40,6 @@ package struct LeasePlan: Sendable {
         held == 0 ? 0 : max(0, min(reserve - held, free - total / 4))
     }
 
-    /// The highest free windows, because single blocks are granted from the bottom.
-    package static func windowsToLease(among windows: [UInt16], leased: [UInt32]) -> [UInt16] {
-        let taken = Set(leased)
-        let free = windows.reversed().filter { taken.isDisjoint(with: PortLoan.blocks(ofWindow: $0)) }
-        return Array(free.prefix(TranslationPorts.windowsAtOnce))
-    }
-
     /// Blocks that may be translated to.
     package var usable: Blocks {
         leased.reduce(into: [:]) { result, entry in

@@ -25,6 +25,7 @@ final class SNATPortService: NodeService {
     /// Pools that the alarm names, at most.
     private static let named = 3
     private static let reservesAtOnce = 128
+    private static let lendingAttempts = 8
 
     init(replica: Replica, agent: Agent, hostThread: SerialThread) {
         (self.replica, self.agent, self.hostThread) = (replica, agent, hostThread)
@@ -41,8 +42,8 @@ final class SNATPortService: NodeService {
             Controller("snat-lease", on: [.portsWanted]) { [self] pass in
                 let demands = try await hostThread.run { [agent] in agent.takePortDemand() }
                 for demand in demands { await ask(demand, &pass) }
-                for (pool, windows) in try await hostThread.run({ [agent] in agent.takeWindowDemand() }) {
-                    await leaseWindows(of: pool, among: windows)
+                for (pool, demand) in try await hostThread.run({ [agent] in agent.takeBlockDemands() }) {
+                    await lease(demand, of: pool)
                 }
                 if demands.contains(where: { !$0.isNeeded }) { try await fillReserves() }
             }.with(stallTimeout: .seconds(3600)),
@@ -125,15 +126,22 @@ final class SNATPortService: NodeService {
         follow()
     }
 
-    /// Leases free windows for the loans of busy clients. Without them, these clients only stay on the slow path.
-    private func leaseWindows(of pool: String, among candidates: [UInt16]) async {
-        let state = replica.state
-        let windows = LeasePlan.windowsToLease(among: candidates, leased: (state.leases[pool] ?? []).flatMap(\.blocks))
-        if windows.isEmpty { return }
-        agent.setAside(windows, of: pool)
-        let outcome = await replica.write(
-            windows.map(PortLoan.blocks).map { .lease(pool: pool, blocks: $0, count: UInt32($0.count), replica.id) })
-        if case .done = outcome { noteGrant(of: pool, after: state) }
+    /// Leases ports to lend to workloads. Without them, these only stay on the slow path.
+    private func lease(_ demand: BlockDemand, of pool: String) async {
+        // Other hosts choose the same ports at the same time, and may get some or all of them first.
+        for _ in 0..<Self.lendingAttempts where replica.agreement.leader != nil {
+            let state = replica.state
+            guard let blocks = demand.run(besides: Set((state.leases[pool] ?? []).flatMap(\.blocks))) else { return }
+            agent.setAside(blocks, of: pool)
+            switch await replica.write([.lease(pool: pool, blocks: blocks, count: UInt32(blocks.count), replica.id)]) {
+            case .done:
+                noteGrant(of: pool, after: state)
+                let held = replica.state.leases[pool]?.first { $0.owner == replica.id }?.blocks ?? []
+                if Set(held).isSuperset(of: blocks) { return }
+            case .refused(.rejected(.refused, _)): continue
+            case .refused, .unknown: return
+            }
+        }
     }
 
     /// Without a leader a write takes long to fail, and other pools wait behind it. So their blocks don't rest until then.

@@ -126,6 +126,11 @@ final class MemoryDatapath: DatapathThread {
                 (value.ipProtocol, mask.ipProtocol) = (ipProtocol, 0xff)
                 rewrite(&frame, layout) { $0.setPorts(value, mask, ipProtocol: ipProtocol) }
             case .setIPv6(let value, let mask): rewrite(&frame, layout) { $0.setIPv6(value.key, mask.key) }
+            case .track(.attempt(let zone)):
+                key.inPort = packet.key.inPort
+                key.recirculationID = TrackingPass(.commit, zone: zone).id
+                process(frame, key, layout)
+                run([.track(.lookUp(TrackingPass(.verify, zone: zone)))], OwnedPacket(key: packet.key, bytes: frame))
             case .track(let step):
                 key.inPort = packet.key.inPort
                 guard let tuple = tracker.apply(step, to: &key, now: now) else { return }

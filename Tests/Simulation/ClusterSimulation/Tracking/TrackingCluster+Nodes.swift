@@ -84,32 +84,27 @@ extension TrackingCluster {
         events.add(.adopt(host, life: host.life), at: now + 20 * FlowWorld.millisecond)
     }
 
-    /// Leases the blocks and windows that a node wants.
+    /// Leases the blocks that a node wants.
     func grantPorts(_ host: FlowHost) {
         guard let table = host.node?.table else { return }
-        var granted: [(TranslationPorts.Key, blocks: [UInt32], windows: [UInt16])] = []
+        func grant(_ blocks: [UInt32], of key: TranslationPorts.Key) {
+            leases[key, default: []].formUnion(blocks)
+            table.withPorts { [now] in $0.set(key, (($0[key]?.blocks ?? []) + blocks).sorted(), now: now) }
+        }
         for wanted in table.withPorts({ $0.takeWanted() }) {
-            let first = leases[wanted.key, default: Self.noLeases].block
-            leases[wanted.key, default: Self.noLeases].block += UInt32(wanted.count)
-            granted.append((wanted.key, Array(first..<first + UInt32(wanted.count)), []))
+            let taken = leases[wanted.key] ?? []
+            let free = PortBlock.blocks(of: .translation).filter { !taken.contains($0) }
+            grant(Array(free.prefix(wanted.count)), of: wanted.key)
         }
-        for (key, range) in table.withPorts({ $0.takeWantedWindows() }) {
-            let last = leases[key, default: Self.noLeases].window
-            let windows = Array(range.filter { $0 < last }.suffix(TranslationPorts.windowsAtOnce))
-            leases[key, default: Self.noLeases].window = windows.first ?? last
-            granted.append((key, windows.flatMap(PortLoan.blocks), windows))
-        }
-        for (key, blocks, windows) in granted {
-            table.withPorts { [now] ports in
-                ports.setAside(windows, of: key)
-                ports.set(key, ((ports[key]?.blocks ?? []) + blocks).sorted(), now: now)
+        for (key, demand) in table.withPorts({ $0.takeBlockDemands() }) {
+            guard let blocks = demand.run(besides: leases[key] ?? []) else {
+                hasFreeBlocks = false
+                continue
             }
+            table.withPorts { [now] in $0.setAside(blocks, of: key, now: now) }
+            grant(Array(blocks), of: key)
         }
     }
-
-    private static let noLeases: (block: UInt32, window: UInt16) = (16, 64)
-
-    var hasFreeWindows: Bool { leases.values.allSatisfy { $0.window > 32 } }
 
     func applyQuotas(_ host: FlowHost) {
         let bounds = ConnectionBounds(perPort: 20_000, perTenant: .max)

@@ -62,8 +62,10 @@ final class TrackingCluster {
     var timers: [Int: Timers] = [:]
     /// Whether a stopped host's flows and entries end when its node starts.
     var losesDatapath: [Int: Bool] = [:]
-    /// The next free block and the last leased window of each SNAT address. No host returns any.
-    var leases: [TranslationPorts.Key: (block: UInt32, window: UInt16)] = [:]
+    /// The leased port blocks of each SNAT address. No host returns any.
+    var leases: [TranslationPorts.Key: Set<UInt32>] = [:]
+    /// Whether the hosts have got all the blocks that they wanted to lend.
+    var hasFreeBlocks = true
     private var packetsInTunnels = 0
     private var nextTick: UInt64 = 0
     private var nextComparison: UInt64 = 0

@@ -101,7 +101,7 @@ extension TrackingWorld {
     private func isDecidedByNode(_ connection: SimulatedConnection) -> Bool {
         let (client, number) = (connection.client, Transit.number(of: connection.tuple.destination) & 0xff)
         let isVIP = connection.servers.count > 1 && !client.isOutside && connection.returnEdges.isEmpty
-        return connection.hasSNAT && (!connection.isTCP || !cluster.hasFreeWindows)
+        return connection.hasSNAT && !cluster.hasFreeBlocks
             || !connection.edges.isEmpty && !connection.isTCP || cluster.countedTenants.contains(client.device.tenant)
             || isVIP
                 && (number == 3 || number == 1 && (client.isUplink || client.name == "remote")

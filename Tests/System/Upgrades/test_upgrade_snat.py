@@ -1,0 +1,47 @@
+"""Connections through router SNAT survive a rolling upgrade from 0.6.0, which has loans but no lent blocks."""
+
+from itertools import count, product
+
+from cluster import SLOWNESS
+from harness.scripts import released_binary
+from harness.server_pool import FAMILIES, exchange
+from harness.shop import PROTOCOLS, TCP, UDP
+from harness.uplink_site import SNAT, UPLINKS, UplinkSite
+from harness.waiting import wait_until
+from pytest import mark
+
+pytestmark = [mark.upgrade, mark.long, mark.alone]
+
+
+@mark.parametrize("order", [("n1", "n2", "n3"), ("n3", "n2", "n1")], ids=["edges-first", "client-first"])
+def test_connections_on_loans_survive(lan, order):
+    new, lan.binary = lan.binary, released_binary("0.6.0")
+    site = UplinkSite(lan, exits=(1, 3))
+    site.enter_by(*UPLINKS)
+    connections = [one for family in FAMILIES for one in site.open_with_lent_ports(family)]
+    # These stay silent until the end.
+    idle = [one for family in FAMILIES for one in site.open_with_lent_ports(family)]
+    unlent_ports = count(2048, 1024)
+
+    def open_more_and_check():
+        for host in lan.processes:
+            wait_until(lambda host=host: lan.get(host, "/readyz")[0] == 200, f"readiness of {host}", 30 * SLOWNESS)
+        # A restarted node first has to lease ports for rows. TCP waits for that, if no loan has its source port.
+        connections.extend(site.connect_out(family, TCP, SNAT, source_port=next(unlent_ports)) for family in FAMILIES)
+        connections.extend(site.connect_by_snat(*kind) for kind in product(FAMILIES, PROTOCOLS) for _ in range(5))
+        for connection in connections:
+            connection.reply()
+        exchange(connections)
+
+    open_more_and_check()
+    lan.binary = new
+    for host in order:
+        lan.restart(host)
+        open_more_and_check()
+    wait_until(lambda: lan.ask("n1", "cluster", "upgrade"), "the upgrade", 30 * SLOWNESS)
+    # The earlier UDP sessions must keep their ports when the workload gets blocks.
+    connections += [one for family in FAMILIES for protocol in (TCP, UDP) for one in site.open_with_lent_ports(family, protocol)]
+    open_more_and_check()
+    lan.restart("n3")
+    open_more_and_check()
+    exchange(idle)
