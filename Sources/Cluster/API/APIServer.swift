@@ -44,7 +44,7 @@ package final class APIServer: Sendable {
             endpoints, foreign: { [self] in otherEndpoint(for: $0, $1, isLocal: false) },
             onCertificate: { [self] certificate in
                 if let client = ClientIdentity(certificate) { clients.withLock { $0[client.name] = certificate } }
-            }, refusals: node.refusals,
+            }, refusals: node.refusals, isLagging: { [replica = node.replica] in replica.isLagging },
             identify: { [replica = node.replica, use = KeyUse()] credential throws(APIError) in
                 let caller = try Caller(credential, replica)
                 use.note(credential, replica)

@@ -17,7 +17,7 @@ struct ClusterEndpoints {
             status, tokens, makeToken, deleteToken, join, authorities, rotate, rotateSecret, setRole, secrets, remove,
             transfer, upgrade, snapshot,
         ]
-        return (own + CredentialEndpoints(node: node).all).map(confirmingCaller)
+        return (own + CredentialEndpoints(node: node).all).map(confirmingCaller) + [recover]
     }
 
     /// Makes an operator's change check its caller against the leader's state. Otherwise a node that lags would let a
@@ -189,6 +189,27 @@ struct ClusterEndpoints {
         ) { [node] call in
             try await node.remove(call.part("name"), force: try call.flag("force"), by: call.caller)
             return .empty
+        }
+    }
+
+    private var recover: Endpoint {
+        let lost = Schema.Property("lost", .array(.string()), required: true, "The nodes that are gone for good.")
+        return Endpoint(
+            method: .post, path: "/v1/cluster/recover", id: "recover", tag: "cluster",
+            summary: "Continue without a lost majority of the voters. Works only at a voter's Unix socket.",
+            access: .operator,
+            parameters: [.query("force", .boolean, "Proceed even if that loses changes, or if a lost node responds.")],
+            body: .init(type: "application/json", schema: .named("RecoveryRequest", [lost])),
+            answers: [.init(status: 200, text: "The cluster has a leader again.", schema: Schemas.recovery)],
+            problems: [404, 409, 503]
+        ) { [node] call in
+            // Without a leader, this node can't know whether a key was revoked.
+            guard call.caller.principal == .localOperator else {
+                throw APIError(403, "forbidden", "Permission denied", "run a recovery as root on the voter's own host")
+            }
+            let names = call.json["lost"]?.items.compactMap(\.text) ?? []
+            if names.isEmpty { throw APIError.badRequest("lost names no node") }
+            return try .json(try await node.recover(without: names, force: try call.flag("force"), by: call.caller))
         }
     }
 

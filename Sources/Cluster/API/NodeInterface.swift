@@ -44,6 +44,8 @@ package protocol NodeInterface: ReplicatedNode {
     func secrets(of node: String) async throws -> [SecretAnswer]
     /// Removes a node. Its id can't join again.
     func remove(_ node: String, force: Bool, by caller: Caller) async throws
+    /// Continues the cluster without nodes that are gone for good, although they were a majority of the voters.
+    func recover(without lost: [String], force: Bool, by caller: Caller) async throws -> RecoveryAnswer
     /// Transfers leadership to a voter; by default to the one with the most up-to-date log. Returns the new leader's name.
     func transferLeadership(to node: String?) async throws -> String
     /// Switches the cluster to this version's formats. After that, no node can return to an older version.

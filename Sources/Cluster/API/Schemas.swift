@@ -207,6 +207,18 @@ extension Schemas {
             Property("remedy", .string(), required: true, "How it is replaced."),
         ])
 
+    static let recovery = Schema.named(
+        "Recovery",
+        [
+            Property("cluster", .string(), required: true, "The cluster's ID, which doesn't change."),
+            Property("node", .string(), required: true, "The node that leads now."),
+            Property("removed", .array(.string()), required: true, "The lost nodes."),
+            Property("silent", .array(.string()), required: true, "Survivors that didn't respond."),
+            Property("rolledBack", .array(.string()), required: true, "Survivors that lose changes."),
+            Property("voters", .array(.string()), required: true, "The remaining voters."),
+            Property("secrets", .array(secret), required: true, "The secrets that the lost nodes knew."),
+        ])
+
     static let node = Schema.named(
         "Node",
         [

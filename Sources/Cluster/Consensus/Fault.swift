@@ -50,4 +50,10 @@ package enum Fault: String, Hashable, Sendable, CaseIterable {
     case votesAfterRestore
     /// A leader never sends entries again that a member has acknowledged and then lost.
     case keepsMatchAfterRestore
+    /// Counts entries toward a quorum that a member has only in memory.
+    case countsReceivedEntries
+    /// A recovery continues right after the member's own log, although survivors may have longer ones.
+    case recoversWithoutGap
+    /// A survivor stands for election among the former members, in a term that it has from the recovery.
+    case campaignsInOldGeneration
 }

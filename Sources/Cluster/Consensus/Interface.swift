@@ -27,6 +27,9 @@ package enum Input: Sendable {
     case closed(to: NodeID)
     /// The received snapshot is installed durably.
     case installed(SnapshotInfo)
+    /// Abandon the other members. The driver then installs its own snapshot at this ``Raft/recoveryPoint(after:)``, and answers
+    /// with ``installed(_:)``.
+    case recover(SnapshotInfo)
     /// The state machine is durable up to this index. Earlier entries may be removed, except those kept for members that lag.
     case compact(LogIndex)
     /// The disk failed. Unacknowledged data may be lost, and acknowledged data must not be claimed again.
@@ -42,7 +45,8 @@ package enum Effect: Sendable {
     case write(Write)
     /// Send a message. It may get lost.
     case send(Message)
-    /// Apply entries, which are committed and durable here. Each entry comes once and in order.
+    /// Apply entries, which are committed. Each entry comes once and in order. The state must not be stored beyond
+    /// ``Raft/written``.
     case apply([Entry])
     /// The log contains the proposals or the change of members from this position on. They are committed if the entry applied
     /// at this index has this term. Another term means that they were replaced.

@@ -43,5 +43,7 @@ package struct Message: Hashable, Sendable {
         case readAnswer(UInt64, LogIndex?)
         /// Tells the receiver to start an election at once and take over leadership.
         case campaign
+        /// The sender's disk is stalled. Its log matches the leader's up to this index, but only in memory.
+        case received(LogIndex, commit: LogIndex)
     }
 }

@@ -91,6 +91,8 @@ extension Raft {
     mutating func receive(_ message: Message, _ effects: inout [Effect]) {
         // Ignore messages for an earlier node at this address, and messages from this member itself.
         guard message.to == id, message.from != id else { return }
+        // The term of a recovery must stay unknown until its snapshot is durable.
+        if isInstalling, installer == nil { return }
         if isRestored, case .preVote(let last) = message.body { notePreVote(message, last) }
         if message.term > term {
             switch message.body {
@@ -134,10 +136,14 @@ extension Raft {
             guard followSender(message, &effects) else { return }
             takeCommit(commit, of: message, &effects)
             reply(message, .heartbeatAnswer(round: round), &effects)
+            checkForStall()
+            reportReceived(to: message, &effects)
         case .chunk(let info, let offset, let data, let isLast):
             guard followSender(message, &effects) else { return }
             takeChunk(message, info, offset, data, isLast, &effects)
         case .appended(let index): if role == .leader { appended(message.from, index, &effects) }
+        case .received(let index, let commit):
+            if role == .leader { received(message.from, index, commit: commit, &effects) }
         case .refused(let previous, let hint):
             if role == .leader { refused(message.from, previous, hint, &effects) }
         case .heartbeatAnswer(let round): if role == .leader { heartbeatAnswered(message.from, round, &effects) }

@@ -39,10 +39,12 @@ extension Raft {
         appendToLog(Array(entries))
         // The logs may differ after the last entry of the message.
         commit = max(commit, min(leaderCommit, last))
+        matchedIndex = matchedTerm == term ? max(matchedIndex, last) : last
         matchedTerm = term
         // An entry of the leader's term follows all that earlier leaders have committed.
         if isRestored, last >= leaderCommit, log.term(at: last) == term { endRestore() }
         acknowledge(message, last, &effects)
+        if !sent.isEmpty { reportReceived(to: message, &effects) }
     }
 
     private mutating func acknowledge(_ message: Message, _ index: LogIndex, _ effects: inout [Effect]) {

@@ -36,6 +36,7 @@ extension Raft {
 
     mutating func sendHeartbeats(_ effects: inout [Effect]) {
         heartbeatElapsed = 0
+        checkForStall()
         for peer in progress.keys.sorted() { effects.append(.send(heartbeat(to: peer))) }
     }
 

@@ -38,12 +38,18 @@ package struct Raft: Sendable {
     var ownVote: UInt64?
     /// The latest term in which this run has accepted entries. That term's leader knows what the log contains.
     var matchedTerm: Term?
+    /// The last entry that is known to match that leader's log.
+    var matchedIndex: LogIndex = 0
     /// The latest pre-vote of each member, kept while this one is restored and has no leader.
     var preVotes: [NodeID: (term: Term, last: LogPosition)] = [:]
 
     // Disk. One write is in progress at a time. Changes made meanwhile form the next one, which groups them.
     /// Entries up to here are durable.
-    var written: LogIndex
+    package internal(set) var written: LogIndex
+    /// `nil` unless a write is in progress.
+    var stall: DiskStall?
+    /// Bytes of entries that were appended since the last write began.
+    var unwrittenBytes = 0
     private var writing: (number: UInt64, last: LogPosition)?
     private(set) var nextWrite: UInt64 = 1
     private var isHardDirty = false
@@ -104,8 +110,9 @@ package struct Raft: Sendable {
         self.id = id
         self.options = options
         random = SplitMix64(seed: seed ^ id.value)
-        term = hard.term
-        vote = hard.vote
+        // A snapshot can reach the disk before its term does.
+        term = max(hard.term, snapshot.position.term)
+        vote = term == hard.term ? hard.vote : nil
         isRestored = hard.isRestored
         log = RaftLog(base: snapshot, entries: entries)
         precondition(applied >= snapshot.position.index && applied <= log.lastIndex, "the state is not of this log")
@@ -194,6 +201,7 @@ package struct Raft: Sendable {
             sendChunk(to, position, offset, data, isLast, &effects)
         case .closed(let to): closed(to, &effects)
         case .installed(let info): installed(info, &effects)
+        case .recover(let info): recover(info, &effects)
         case .compact(let index): compact(index, &effects)
         case .diskFailed: stop("the disk that holds the Raft log failed", &effects)
         case .halt(let reason): stop(reason, &effects)
@@ -213,8 +221,8 @@ package struct Raft: Sendable {
     private mutating func settle(_ effects: inout [Effect]) {
         guard role != .stopped else { return }
         beginWrite(&effects)
-        // Apply only entries that are durable here: the state must not outlive its log.
-        let ready = min(commit, written)
+        // The state can be stored only as far as the log is, so entries normally wait for the disk.
+        let ready = isDiskStalled ? commit : min(commit, written)
         // During an installation the state may already be newer than these entries.
         if ready > lastHandedToStateMachine, !isInstalling {
             effects.append(.apply(Array(log.slice(lastHandedToStateMachine + 1...ready))))
@@ -240,6 +248,7 @@ package struct Raft: Sendable {
     mutating func appendToLog(_ entries: [Entry]) {
         guard let first = entries.first else { return }
         log.append(entries)
+        unwrittenBytes += entries.reduce(0) { $0 + $1.size }
         dirtyFrom = min(dirtyFrom ?? first.index, first.index)
     }
 
@@ -263,6 +272,7 @@ package struct Raft: Sendable {
         let hard = isHardDirty ? hardState : nil
         effects.append(.write(Write(number: nextWrite, hard: hard, entries: entries)))
         writing = (nextWrite, log.last)
+        (stall, unwrittenBytes) = (DiskStall(), 0)
         nextWrite += 1
         isHardDirty = false
         dirtyFrom = nil
@@ -270,7 +280,7 @@ package struct Raft: Sendable {
 
     private mutating func wrote(_ number: UInt64, _ effects: inout [Effect]) {
         guard let write = writing, write.number == number else { return }
-        writing = nil
+        (writing, stall) = (nil, nil)
         // Entries that were replaced during the write aren't durable: the write contained the old ones.
         let durable =
             has(.mistakesOldWrites)
@@ -316,6 +326,7 @@ package struct Raft: Sendable {
 
     private mutating func tick(_ effects: inout [Effect]) {
         elapsed += 1
+        stall?.ticks += 1
         if role == .leader { return tickLeader(&effects) }
         guard elapsed >= electionTimeout else { return }
         if mayCampaign {
@@ -329,7 +340,8 @@ package struct Raft: Sendable {
     /// Whether this member may start an election. A member that an uncommitted entry removes still may: its log may be the only
     /// one that the others can follow (dissertation, section 4.2.2).
     var mayCampaign: Bool {
-        !isInstalling && (has(.resignsTooSoon) ? members.isVoter(id) : log.mayVote(id, since: commit))
+        !isInstalling && !awaitsRecovery
+            && (has(.resignsTooSoon) ? members.isVoter(id) : log.mayVote(id, since: commit))
     }
 
     mutating func drawTimeout() {

@@ -113,6 +113,8 @@ package struct RaftOptions: Sendable {
     package var inflightBytes = 4 << 20
     /// Bytes of uncommitted entries on a leader. It refuses proposals beyond that.
     package var uncommittedBytes = 64 << 20
+    /// Bytes of entries that a member with a stalled disk accepts. It falls behind after that.
+    package var unwrittenBytes = 64 << 20
     /// Bytes of a snapshot in one message.
     package var chunkBytes = 256 << 10
     /// Applied entries kept in the log, for members that lag a little.

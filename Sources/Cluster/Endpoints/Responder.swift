@@ -20,16 +20,18 @@ package final class APIResponder: Responder {
     private let tree: RouteTree
     private let foreign: @Sendable (HTTPRequestHead, RequestTarget) -> Endpoint?
     private let identify: @Sendable (Credential) throws(APIError) -> Caller
+    private let isLagging: @Sendable () -> Bool
     private let onCertificate: @Sendable (Certificate) -> Void
     fileprivate let refusals: RefusalLog?
 
     /// - Parameters:
     ///   - foreign: finds the endpoint for a path that none of `endpoints` has.
     ///   - onCertificate: called for each connection whose client presents one.
+    ///   - isLagging: whether `identify` may accept a credential that was revoked a while ago.
     package init(
         _ endpoints: [Endpoint], foreign: @escaping @Sendable (HTTPRequestHead, RequestTarget) -> Endpoint?,
         onCertificate: @escaping @Sendable (Certificate) -> Void = { _ in },
-        refusals: RefusalLog? = nil,
+        refusals: RefusalLog? = nil, isLagging: @escaping @Sendable () -> Bool = { false },
         identify: @escaping @Sendable (Credential) throws(APIError) -> Caller
     ) {
         routes = endpoints.map(SharedEndpoint.init)
@@ -37,6 +39,7 @@ package final class APIResponder: Responder {
         self.foreign = foreign
         self.onCertificate = onCertificate
         self.refusals = refusals
+        self.isLagging = isLagging
         self.identify = identify
     }
 
@@ -106,13 +109,20 @@ package final class APIResponder: Responder {
                     403, "forbidden", "Permission denied", "\(caller.name) is \(role); this is for operators")
             }
         }
+        let toleratesLag =
+            access == .open
+            || method == "GET" && access == .known && other == nil
+                && (target.query["stale"] == "true" || route.endpoint.path == "/metrics")
+        if !toleratesLag, isLagging() { throw APIError.lagging }
         var call = Call(
             caller: caller, path: names, query: target.query,
             conditions: RequestConditions(head.headers),
             lastEventID: head.headers.first(name: "last-event-id"),
             isFromOlderCommand: !head.headers.contains(name: "user-agent")
                 && !head.headers.contains(name: "accept-encoding"), body: ByteBuffer())
-        call.isStillKnown = { [identify, role = caller.role] in (try? identify(credential))?.role == role }
+        call.isStillKnown = { [identify, isLagging, role = caller.role] in
+            (try? identify(credential))?.role == role && (toleratesLag || !isLagging())
+        }
         if !call.query.isEmpty, other == nil, let problem = route.endpoint.problem(in: call.query) {
             throw APIError.badRequest(problem)
         }

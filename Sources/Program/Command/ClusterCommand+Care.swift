@@ -8,7 +8,7 @@ import Glibc
 import Store
 import Wire
 
-/// Commands for snapshots and recovery.
+/// Commands for snapshots.
 extension ClusterCommand {
     struct SnapshotCommand: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
@@ -108,63 +108,6 @@ extension ClusterCommand {
                             Start it:             \(ClusterCommand.start(node.data))
                             """)
                 }
-            }
-        }
-    }
-
-    struct Recover: ReportingCommand {
-        static let configuration = CommandConfiguration(
-            commandName: "recover",
-            abstract: "Rebuild the cluster from one surviving node after a permanent loss of quorum.",
-            discussion: """
-                Choose the surviving node with the longest Raft log, as shown by selvage cluster status on each host. \
-                Stop that node, then run this command on its host. The node keeps its state and becomes the only \
-                member of a new cluster, with a new ID and a new CA.
-
-                Changes that hadn't been replicated to this node are lost. All other nodes must be wiped and joined \
-                again.
-
-                    selvage cluster recover --cluster ID
-                """)
-        @OptionGroup var output: OutputOptions
-        @Option(help: "The node's data directory.") var data = NodeDirectory.standard
-        @Option(help: "The cluster ID, as shown by selvage cluster status. Required as confirmation.") var cluster:
-            String?
-        @Flag(help: "Proceed even if a majority of the voters is still reachable.") var force = false
-
-        func perform() async throws {
-            let directory = NodeDirectory(data)
-            let identity = try directory.identity()
-            guard cluster == identity.cluster else {
-                note(
-                    lines:
-                        """
-                        refused: recovery drops every other node of the cluster
-                            if that is what you want, add --cluster \(identity.cluster)
-                        """)
-                throw ExitCode(ExitStatus.failed)
-            }
-            let survey = try await Founding.survey(directory)
-            if !force, survey.isMajorityAlive {
-                let leader = survey.leader.map { "; \($0) is the leader" } ?? ""
-                note(
-                    lines:
-                        """
-                        refused: a majority is alive: \(survey.answering.joined(separator: ", ")) respond\(survey.answering.count == 1 ? "s" : "")\(survey.votes ? ", and this node is a voter" : "")\(leader)
-                            the cluster does not need to be recovered: restart this node, or remove it and join it again
-                        """)
-                throw ExitCode(ExitStatus.failed)
-            }
-            let done = try Founding.recover(directory)
-            try output.show(["cluster": done.cluster, "node": identity.name]) {
-                print(
-                    lines: """
-                        \(identity.name) is the only node of the new cluster \(done.cluster).
-                        Kept: revision \(done.revision) of the topology\(done.unsure > 0 ? ", and \(done.unsure) entries that the cluster may not have committed" : "").
-                        Lost: changes that the other nodes committed and \(identity.name) hadn't received.
-                        Start it:             \(ClusterCommand.start(data))
-                        Wipe and join again:  \(done.lost.isEmpty ? "none" : done.lost.joined(separator: ", "))
-                        """)
             }
         }
     }

@@ -110,6 +110,9 @@ enum PeerCalls {
     /// The tenants whose Kubernetes API server the node reaches. Since 0.6.0.
     static let kubernetesTenants = PeerCall<Void, Set<String>>(120, .empty, .json, timeout: .seconds(4))
 
+    /// Since 0.7.0.
+    static let logStanding = PeerCall<Void, LogStanding>(130, .empty, .json)
+
     private static let unixTime = PeerCodec<Int64>.binary(
         write: { $0.number(UInt64(bitPattern: $1)) }, read: { Int64(bitPattern: try $0.number()) })
 }

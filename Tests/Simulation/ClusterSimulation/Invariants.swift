@@ -5,10 +5,8 @@ import Consensus
 struct Invariants {
     /// The first thing that did not.
     private(set) var violation: String?
-    /// What is committed, by place; the first entry has place 1.
-    var committed: [Entry] = []
-    /// The term in which each was committed.
-    var committedIn: [Term] = []
+    /// What is committed, and in which term it was. A recovery leaves a gap between the indexes.
+    var committed: [LogIndex: (entry: Entry, term: Term)] = [:]
     private var leaders: [Term: NodeID] = [:]
     /// The highest term that each member's disk has had.
     private var terms: [NodeID: Term] = [:]
@@ -52,34 +50,30 @@ struct Invariants {
         leaders[raft.status.term] = node.id
         // Leader completeness: everything that is committed is in its log.
         // One that was elected long ago and hears of it only now need not have what later terms committed.
-        for (entry, term) in zip(committed, committedIn).reversed() where term < raft.status.term {
-            if entry.index <= raft.base.position.index { break }
-            if raft.term(at: entry.index) != entry.term {
-                return fail("\(node.id) leads term \(raft.status.term) without the committed entry \(entry.index)")
-            }
+        let missing = committed.values.filter { entry, term in
+            term < raft.status.term && entry.index > raft.base.position.index
+                && raft.term(at: entry.index) != entry.term
+        }
+        if let index = missing.map(\.entry.index).min() {
+            fail("\(node.id) leads term \(raft.status.term) without the committed entry \(index)")
         }
     }
 
     private mutating func commits(
         _ node: SimulatedNode, _ raft: Raft, _ before: (commit: LogIndex, status: Status, last: LogPosition)
     ) {
-        for index in before.commit + 1...raft.commit {
+        for index in max(before.commit + 1, raft.base.position.index)...raft.commit {
             guard let entry = raft.entry(at: index) else { continue }
-            if index <= committed.count {
-                if committed[Int(index) - 1] != entry {
-                    return fail("\(node.id) commits \(entry) where \(committed[Int(index) - 1]) is committed")
-                }
-            } else {
-                committed.append(entry)
-                committedIn.append(raft.status.term)
+            guard let known = committed[index]?.entry else {
+                committed[index] = (entry, raft.status.term)
+                continue
             }
+            if known != entry { return fail("\(node.id) commits \(entry) where \(known) is committed") }
         }
     }
 
     mutating func applied(_ node: SimulatedNode, _ entry: Entry) {
-        guard entry.index <= committed.count, committed[Int(entry.index) - 1] == entry else {
-            return fail("\(node.id) applies \(entry), which is not committed")
-        }
+        if committed[entry.index]?.entry != entry { fail("\(node.id) applies \(entry), which is not committed") }
     }
 
     /// A leader that commits by counting must be right about the disks of a quorum.

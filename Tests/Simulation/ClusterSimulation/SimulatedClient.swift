@@ -23,7 +23,7 @@ struct SimulatedClient {
     mutating func begin(_ world: World) {
         guard current == nil else { return }
         if let quietSince, world.now > quietSince + World.quietTime / 2 { return }
-        let key = UInt64.random(in: 0..<SimulatedClient.keys, using: &world.clientRandom)
+        let key = world.firstKey + UInt64.random(in: 0..<SimulatedClient.keys, using: &world.clientRandom)
         let isWrite = Bool.random(using: &world.clientRandom)
         // A client has time for few operations after the faults, and by chance they could all be of one kind.
         if readsServed == writesServed ? isWrite : readsServed {
@@ -38,8 +38,9 @@ struct SimulatedClient {
     private mutating func ask(_ world: World) {
         guard let current else { return }
         attempt += 1
-        // Those that never became members are nobody's address.
+        // Those that never became members are nobody's address, and nor are those that a recovery has declared lost.
         let ids = world.nodes.values.filter { $0.applied > 0 || $0.disk.lastIndex > 0 }.map(\.id).sorted()
+            .filter { world.recovery?.lost.contains($0) != true }
         let node = target ?? ids.randomElement(using: &world.clientRandom) ?? NodeID(1)
         target = nil
         var command: Command?
@@ -81,6 +82,15 @@ struct SimulatedClient {
         self.current = nil
         firstAttempt = attempt + 1
         world.schedule(.clientBegins(number), in: UInt64.random(in: 0...60_000, using: &world.clientRandom))
+    }
+
+    /// Leaves the current operation without an answer, and goes on with the next.
+    mutating func giveUp(_ world: World) {
+        guard let current = current.take() else { return }
+        done.append((current.key, Operation(kind: current.kind, begin: current.begin, end: .max)))
+        attempt += 1
+        firstAttempt = attempt + 1
+        world.schedule(.clientBegins(number), in: 0)
     }
 
     private var firstAttempt: UInt64 = 1

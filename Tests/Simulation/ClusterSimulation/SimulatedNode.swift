@@ -143,12 +143,29 @@ final class SimulatedNode {
         }
     }
 
+    var isRecovered: Bool { raft?.last.term ?? 0 >= Raft.generationTerms }
+
+    /// Installs its own state, with the rest of its log, as the start of a new generation.
+    func recover(_ world: World) {
+        guard let raft, raft.status.role != .stopped, !raft.isInstallingSnapshot else { return }
+        var state = registers
+        for entry in (applied...raft.last.index).dropFirst().compactMap(raft.entry) {
+            if case .command(let bytes) = entry.content, let command = Command(bytes) { state.apply(command) }
+        }
+        let info = raft.recoveryPoint(after: .zero)
+        step(.recover(info), world)
+        ask(.install(info, state), world)
+    }
+
     // MARK: - Disk
 
     private func ask(_ operation: SimulatedDisk.Operation, _ world: World) {
         disk.ask(operation)
         if disk.pending.count == 1 { world.startDisk(self) }
     }
+
+    /// Whether it waits for its disk to install one.
+    var needsSnapshot: Bool { disk.pending.contains { if case .install = $0 { true } else { false } } }
 
     func diskDone(_ world: World) {
         guard !disk.pending.isEmpty else { return }
@@ -170,6 +187,7 @@ final class SimulatedNode {
 
     /// Makes the state durable, after which the log before it may go.
     func checkpoint(_ world: World) {
+        guard applied <= raft?.written ?? 0 else { return world.count("state ahead of the log") }
         sinceCheckpoint = 0
         ask(.state(applied, registers), world)
     }

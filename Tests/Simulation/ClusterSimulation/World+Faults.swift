@@ -73,14 +73,19 @@ extension World {
             count("disk full")
             victim.step(.halt("the disk is full"), self)
             schedule(.repair(victim.id, life: victim.life), in: UInt64.random(in: 1_000...longest, using: &faultRandom))
+        case 13...14 where hasRecovery: beginRecovery(on: victim)
         case 13: wipe(victim)
+        case 14 where hasDeadDisk: wipe(victim)
         default: victim.checkpoint(self)
         }
     }
 
-    /// A disk is replaced by an empty one. Its member stays down and is removed, while the others still are a majority.
+    /// A disk is replaced by an empty one, and its member stays down and is removed. Or the disk only takes no more writes.
+    /// The others still are a majority.
     private func wipe(_ victim: SimulatedNode) {
-        guard wiped == nil, !hasRestores, Int.random(in: 0..<4, using: &faultRandom) == 0 else { return }
+        guard wiped == nil, deadDisk == nil, !hasRestores, !hasRecovery,
+            hasDeadDisk || Int.random(in: 0..<4, using: &faultRandom) == 0
+        else { return }
         // Every configuration that may be in force must do without it. A joining member may be promoted before it is missed.
         let configurations = nodes.values.compactMap { $0.raft?.members }
         guard configurations.count == nodes.count,
@@ -89,6 +94,12 @@ extension World {
             }),
             Set(configurations.map(\.voters)).count == 1
         else { return }
+        if hasDeadDisk {
+            count("dead disk")
+            note("the disk of \(victim.id) fails for good")
+            deadDisk = victim.id
+            return
+        }
         count("wiped disk")
         note("\(victim.id) loses its disk")
         crash(victim)
@@ -114,9 +125,10 @@ extension World {
     /// The operator adds, removes, hands over, whatever the cluster makes of it.
     func operate() {
         // A member that is gone for good is removed also when all else is quiet.
-        guard isFaulty || wiped != nil else { return }
+        guard isFaulty || wiped != nil || recovery != nil else { return }
         let pause: ClosedRange<UInt64> = isStormy ? 20_000...300_000 : 100_000...900_000
         schedule(.operate, in: UInt64.random(in: pause, using: &faultRandom))
+        continueRecovery()
         let leaders = nodes.values.filter { $0.raft?.status.role == .leader && $0.pausedUntil <= now }.sorted {
             $0.id < $1.id
         }
@@ -133,7 +145,7 @@ extension World {
     }
 
     private func operate(on leader: SimulatedNode) {
-        guard let members = leader.raft?.members else { return }
+        guard let members = leader.raft?.members, recovery == nil || isFaulty else { return }
         var target = members
         if let wiped {
             // First things first: nobody else goes while one is gone for good.
@@ -143,7 +155,7 @@ extension World {
             return leader.step(.change(target.list, number: leader.nextNumber()), self)
         }
         let others = members.list.map(\.id).filter { $0 != leader.id }
-        switch hasRestores ? 6 : Int.random(in: 0..<7, using: &faultRandom) {
+        switch hasRestores || deadDisk != nil || recovery != nil ? 6 : Int.random(in: 0..<7, using: &faultRandom) {
         case 0, 1:
             guard members.list.count < 6 else { return }
             let id = addEmptyNode()

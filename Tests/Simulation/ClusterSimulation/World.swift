@@ -75,6 +75,12 @@ package final class World {
     var isFaulty = true
     /// The member that lost its disk, if one did: it never comes back, and is removed.
     var wiped: NodeID?
+    /// In one life in five, a disk fails for good instead. Its member keeps running.
+    var hasDeadDisk: Bool { seed % 5 == 1 }
+    var deadDisk: NodeID?
+    /// One life in five has a recovery from a lost majority.
+    var hasRecovery: Bool { seed % 5 == 4 }
+    var recovery: Recovery?
     /// One life in five has disks that are restored from copies, and no changes of members.
     var hasRestores: Bool { seed % 5 == 3 }
     /// An earlier content of each disk.
@@ -130,8 +136,7 @@ package final class World {
                 hard: HardState(term: 1), base: SnapshotInfo(position: .zero, members: Members()), entries: [first])
             addNode(id, disk)
         }
-        invariants.committed = [first]
-        invariants.committedIn = [1]
+        invariants.committed[1] = (first, 1)
         for number in 0..<Int.random(in: 1...4, using: &root) {
             clients.append(SimulatedClient(number: number))
             schedule(.clientBegins(number), in: UInt64(number) * 1000)
@@ -167,7 +172,7 @@ package final class World {
             if node.pausedUntil > now { return }
             node.step(.tick, self)
         case .deliver(let message):
-            guard let node = nodes[message.to], node.raft != nil else { return }
+            guard let node = nodes[message.to], node.raft != nil, !isRefused(message, by: node) else { return }
             if node.pausedUntil > now { return events.add(event, at: node.pausedUntil) }
             node.step(.receive(message), self)
         case .misdeliver(let message, let id):
@@ -175,11 +180,13 @@ package final class World {
             count("message to the wrong member")
             node.step(.receive(message), self)
         case .diskDone(let id, let life):
-            guard let node = nodes[id], node.life == life, node.raft != nil else { return }
+            guard let node = nodes[id], node.life == life, node.raft != nil, id != deadDisk else { return }
             if node.pausedUntil > now { return events.add(event, at: node.pausedUntil) }
             node.diskDone(self)
         case .request(let id, let request):
-            guard let node = nodes[id], node.raft != nil else { return }
+            guard let node = nodes[id], node.raft != nil, request.key < SimulatedClient.keys || node.isRecovered else {
+                return
+            }
             if node.pausedUntil > now { return events.add(event, at: node.pausedUntil) }
             node.serve(request, self)
         case .answer(let answer): clients[answer.client].take(answer, self)
@@ -228,7 +235,7 @@ package final class World {
         count("crash")
         note("\(node.id) crashes")
         let survivors = Bool.random(using: &diskRandom) ? 0 : Int.random(in: 0...2, using: &diskRandom)
-        node.crash(survivors: survivors)
+        node.crash(survivors: node.id == deadDisk ? 0 : survivors)
     }
 
     // MARK: - Network and disks
@@ -298,13 +305,21 @@ package final class World {
             let raft = leader.raft
         else { return invariants.fail("no leader after the faults had ended") }
         if raft.members.isJoint { return invariants.fail("the configuration is still joint") }
-        if raft.members.list.contains(where: { $0.role == .joining }) {
+        if raft.members.list.contains(where: { $0.role == .joining && $0.id != deadDisk }) {
             return invariants.fail("a member is still joining: \(raft.members.list)")
         }
+        if recovery != nil, raft.members.voters != survivors {
+            return invariants.fail("the voters are \(raft.members.voters), not the survivors \(survivors)")
+        }
         if raft.commit != raft.last.index { return invariants.fail("the leader's log is not committed") }
-        if raft.inflightBytes != 0 { return invariants.fail("\(raft.inflightBytes) bytes are still under way") }
+        if raft.inflightBytes != 0, deadDisk.flatMap({ nodes[$0] })?.needsSnapshot != true {
+            return invariants.fail("\(raft.inflightBytes) bytes are still under way")
+        }
         for id in raft.members.all where id != wiped {
             guard let node = nodes[id], let other = node.raft else { return invariants.fail("\(id) does not run") }
+            // A snapshot can't be installed without a disk.
+            if id == deadDisk, node.needsSnapshot || raft.isSendingSnapshots { continue }
+            if id == deadDisk { count("up to date without a disk") }
             if node.applied != raft.commit {
                 return invariants.fail(
                     "\(id) has applied \(node.applied) of \(raft.commit), role \(other.status.role)")
@@ -316,7 +331,7 @@ package final class World {
     }
 
     private func checkHistories() {
-        for key in 0..<SimulatedClient.keys {
+        for key in 0..<firstKey + SimulatedClient.keys {
             var history: [Operation] = []
             for client in clients { history += client.history(of: key) }
             if !isLinearizable(history) {

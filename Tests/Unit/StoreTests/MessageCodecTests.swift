@@ -23,7 +23,7 @@ import Testing
         .refused(previous: 9, hint: LogPosition(term: 4, index: 5)), .heartbeat(commit: 5, round: 6),
         .heartbeatAnswer(round: .max), .chunk(info, offset: 77, data: [9, 8, 7], isLast: true),
         .chunk(info, offset: 0, data: [], isLast: false), .chunkAnswer(info.position, next: 4), .read(3),
-        .readAnswer(3, 8), .readAnswer(3, nil), .campaign,
+        .readAnswer(3, 8), .readAnswer(3, nil), .campaign, .received(9, commit: 7),
     ]
 
     private func message(_ body: Message.Body) -> Message {

@@ -56,7 +56,10 @@ extension HostSummary {
     private static func troubles(in status: StatusAnswer) -> [Trouble] {
         let hosts = [status.host]
         let alarms = status.alarms ?? []
-        var found = alarms.map { Trouble(hosts: hosts, tenant: $0.tenant, cause: $0.cause, remedy: $0.remedy) }
+        var found = alarms.map { alarm in
+            let tenant = Alarm.Kind(rawValue: alarm.kind)?.tenant(of: alarm.subject)
+            return Trouble(hosts: hosts, tenant: tenant, cause: alarm.cause, remedy: alarm.remedy)
+        }
         found += status.problemsWithoutAlarm.map {
             Trouble(hosts: hosts, cause: $0, remedy: "run selvage doctor on that host for details")
         }
@@ -78,18 +81,6 @@ extension HostSummary {
                         reason: $0.problem ?? "no interface"),
                     remedy: "start its workload, or: selvage unbind \($0.port)")
             }
-        }
-    }
-}
-
-extension StatusAnswer.RaisedAlarm {
-    /// Set for alarms whose words name nothing of other tenants.
-    fileprivate var tenant: String? {
-        switch Alarm.Kind(rawValue: kind) {
-        case .pool, .duplicateAddress: String(subject.prefix { $0 != "/" })
-        case .bgp: PortPath(String(subject.prefix { $0 != " " }))?.device.tenant
-        case .expectation: subject.split(separator: " ").last.map(String.init)
-        default: nil
         }
     }
 }

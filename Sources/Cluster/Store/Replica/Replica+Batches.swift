@@ -129,7 +129,7 @@ extension Replica {
         if let full = alarms.first(.disk) {
             return submission.answer.fail(.refused(full.cause, "free some space, then try again"))
         }
-        // This node couldn't apply the change, so its client would get no answer.
+        // This node would forget the change in a restart, and may be unable to apply it.
         if let trouble = diskTrouble { return submission.answer.fail(.refused(trouble.cause, trouble.remedy)) }
         // The cluster must not record a start that the disk lacks: the next start would pass for a restore.
         guard logWriter.isStartStored else {

@@ -56,6 +56,12 @@ extension Replica {
 
     /// A leader announces urgent commits by heartbeats. The same answer again within a tick would tell it nothing.
     private func send(_ message: Message) {
+        // An older leader would log it as malformed.
+        if case .received = message.body, format < MessageCodec.receivedFormat,
+            transport.listener.program(of: message.to) != configuration.program
+        {
+            return
+        }
         if case .heartbeatAnswer = message.body {
             let now = NIODeadline.now()
             if let last = lastHeartbeatAnswer, last.message == message, now - last.sent < TickClock.tick { return }
@@ -64,27 +70,30 @@ extension Replica {
         transport.send(message)
     }
 
-    /// Installs a received snapshot: first the state, durably, then the log. After a crash between the two, ``StoredFiles`` repairs
-    /// the log at the next start.
     private func install(_ info: SnapshotInfo) {
         snapshots.finish(info) { [self] result in
             switch result {
             case .failure(let error):
                 halt(
                     "\(error)", remedy: "upgrade this node if the leader is newer; otherwise systemctl restart selvage")
-            case .success(let state):
-                stateApplier.install(state) { [self] error in
-                    if let error { return halt(error) }
-                    logWriter.install(info) { [self] error in
-                        if let error { return halt(error) }
-                        log.debug("snapshot installed", metadata: ["index": "\(info.position.index)"])
-                        notify(.all)
-                        loop.execute { [self] in
-                            step(.installed(info))
-                            follow(state)
-                            answerBarriers(info.position.index)
-                        }
-                    }
+            case .success(let state): install(state, info)
+            }
+        }
+    }
+
+    /// Installs a snapshot: first the state, durably, then the log. After a crash between the two, ``StoredFiles`` repairs the log
+    /// at the next start.
+    func install(_ state: ClusterState, _ info: SnapshotInfo) {
+        stateApplier.install(state) { [self] error in
+            if let error { return halt(error) }
+            logWriter.install(info) { [self] error in
+                if let error { return halt(error) }
+                log.debug("snapshot installed", metadata: ["index": "\(info.position.index)"])
+                notify(.all)
+                loop.execute { [self] in
+                    step(.installed(info))
+                    follow(state)
+                    answerBarriers(info.position.index)
                 }
             }
         }

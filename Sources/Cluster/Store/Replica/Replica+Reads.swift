@@ -7,6 +7,8 @@ import Synchronization
 struct Barrier {
     var promise: EventLoopPromise<Void>
     var deadline: NIODeadline
+    /// Whether a timeout makes the node count as lagging.
+    var measuresLag = false
 }
 
 /// A request for the leader's commit index. Each costs a round of heartbeats, so barriers share them.
@@ -53,6 +55,16 @@ extension Replica {
         if acknowledgedElsewhere.load(ordering: .acquiring) > stateApplier.applied { try await barrier() }
     }
 
+    /// Whether this node knows that it lacks changes of several seconds ago, or gets none any more. One may have revoked a key.
+    package var isLagging: Bool { overdue.load(ordering: .acquiring) > stateApplier.applied }
+
+    /// Finds out whether this node applies what the leader has committed.
+    func measureLag() {
+        guard stopReason == nil, raft.status.leader != nil else { return }
+        waitingBarriers.append(Barrier(promise: loop.makePromise(), deadline: .now() + .seconds(3), measuresLag: true))
+        askForBarriers()
+    }
+
     /// Sends a request for the waiting barriers, if there is a leader and no request is under way.
     func askForBarriers() {
         guard readRequest == nil, !waitingBarriers.isEmpty, raft.status.leader != nil else { return }
@@ -95,6 +107,7 @@ extension Replica {
         }
         readable.removeAll { waiting in
             guard now >= waiting.barrier.deadline else { return false }
+            if waiting.barrier.measuresLag { overdue.store(waiting.index, ordering: .releasing) }
             waiting.barrier.promise.fail(StoreRefusal.noQuorum("this node hasn't received the latest changes yet"))
             return true
         }

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import Consensus
 import NIOCore
+import Synchronization
 
 /// Counts the ticks of the consensus.
 struct TickClock: Sendable {
@@ -47,6 +48,7 @@ extension Replica {
         if !mayWait { applyCommitted() }
         var effects: [Effect] = []
         raft.step(input, &effects)
+        stateApplier.logged.store(raft.written, ordering: .releasing)
         for effect in effects {
             perform(effect)
             if !mayWait { applyCommitted() }

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import Consensus
 import NIOCore
+import Synchronization
 import Topology
 
 /// What a replica remembers between two looks at its disks, its leader and its members.
@@ -53,6 +54,7 @@ extension Replica {
         }
         showMembers()
         showLeader()
+        if shortfalls.contains(where: { $0.node == id }) { measureLag() }
     }
 
     // MARK: - This node
@@ -65,6 +67,7 @@ extension Replica {
             logWriter.probe { [self] error in if let error { halt(error) } }
         }
         if case .unwritable? = watch.state.trouble { stateApplier.flushLater() }
+        if stateApplier.isFlushPostponed.load(ordering: .relaxed) { stateApplier.flushLater() }
         let trouble = diskTrouble
         alarms.set(.slowDisk, trouble?.kind == .slowDisk ? trouble : nil)
         if let trouble, trouble.kind == .unwritable {
@@ -108,7 +111,7 @@ extension Replica {
         return Alarm(
             .rollback, cause,
             remedy: "it needs a leader, or all other voters\(missing.isEmpty ? "" : ": start \(missing)"); "
-                + "if they are lost for good: selvage cluster recover on the node with the longest log")
+                + "if they are lost for good: selvage cluster recover --lost NAMES")
     }
 
     private var lostLogAlarm: Alarm? {
@@ -262,6 +265,6 @@ extension Replica {
         return Alarm(
             .leader, "\(cause): it can't reach the voters \(missing.joined(separator: ", "))",
             remedy: "start their nodes, or open TCP port \(configuration.listen.port) to them; "
-                + "if a majority is lost for good: selvage cluster recover")
+                + "if a majority is lost for good: selvage cluster recover --lost NAMES, on a surviving voter")
     }
 }

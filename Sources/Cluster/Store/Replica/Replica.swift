@@ -113,6 +113,8 @@ package final class Replica: @unchecked Sendable {  // mutable state is confined
     let hasReaders = Atomic(false)
     /// The last entry that another node may acknowledge before this one has applied it. `.max` unless this node leads.
     let acknowledgedElsewhere = Atomic<LogIndex>(.max)
+    /// An entry that this node should have applied long ago. See ``isLagging``.
+    let overdue = Atomic<LogIndex>(0)
     let observers = Mutex<[@Sendable (StateChanges) -> Void]>([])
     /// Called on the event loop when role, term or leader change. It must not block.
     package let onLeadership = Hook<@Sendable (Status) -> Void>()
@@ -337,6 +339,7 @@ package final class Replica: @unchecked Sendable {  // mutable state is confined
             ?? "its log has diverged from the cluster's, for example after a disk restore: "
             + "selvage cluster remove \(transport.name(of: id)), then empty its directory and let it join again"
         stopReason = "\(reason): \(remedy)"
+        overdue.store(.max, ordering: .releasing)
         alarms.raise(Alarm(.stopped, "this node no longer takes part in the cluster: \(reason)", remedy: remedy))
         failWaiting(.stopped("\(reason): \(remedy)"))
     }

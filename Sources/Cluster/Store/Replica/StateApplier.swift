@@ -10,6 +10,10 @@ final class StateApplier: Sendable {
     /// Entries are applied in place, so that only values held by readers are copied. A reader waits for one entry at most.
     private let current: Mutex<ClusterState>
     private let appliedIndex: Atomic<LogIndex>
+    /// The last entry that is durable in the log. A state beyond it stays in memory, or it would outlive its log.
+    let logged = Atomic<LogIndex>(.max)
+    /// Whether the last flush was skipped for that reason.
+    let isFlushPostponed = Atomic(false)
     private let isFlushQueued = Atomic(false)
     let thread: DiskThread
     private let store: Box
@@ -190,6 +194,9 @@ final class StateApplier: Sendable {
     /// Rows that the disk doesn't take stay pending, and the log keeps their entries.
     private func flush() {
         let state = self.state
+        let isAhead = isAheadOfLog(state)
+        isFlushPostponed.store(isAhead, ordering: .relaxed)
+        if isAhead { return }
         guard state.applied.index > store.flushed || store.needsAll || thread.activity.failure != nil else { return }
         let isCheckpointDue =
             state.applied.index >= store.checkpointed + StoreLimits.checkpointEntries
@@ -208,6 +215,8 @@ final class StateApplier: Sendable {
             outlets.withLock { $0 }?.durable(state.applied.index)
         }
     }
+
+    private func isAheadOfLog(_ state: ClusterState) -> Bool { state.applied.index > logged.load(ordering: .acquiring) }
 
     private func note(_ index: LogIndex, _ digest: StateDigest) {
         digests.withLock { digests in
@@ -235,7 +244,7 @@ final class StateApplier: Sendable {
     func close() {
         thread.close { [self] in
             _ = thread.attempt { () throws(StoreError) in
-                try store.write(state)
+                if !isAheadOfLog(state) { try store.write(state) }
                 try store.open?.makeDurable()
             }
             store.failure = .malformed("use of a closed state database")

@@ -4,6 +4,23 @@ import HashTreeCollections
 import Topology
 
 extension ClusterState {
+    /// The state with which the same cluster continues after a recovery.
+    ///
+    /// - Parameter removal: removes the lost nodes.
+    func recovered(by removal: Transaction, at info: SnapshotInfo) throws -> ClusterState {
+        var state = self
+        state.applied.index = info.position.index - 1
+        let entry = Entry(term: info.position.term, index: info.position.index, content: .command([]))
+        if case .failed(_, let problems)? = try state.apply(entry, decoded: removal).outcome, let first = problems.first
+        {
+            throw StoreRefusal.refused("\(first.object): \(first.reason)", first.remedy)
+        }
+        state.members = info.members
+        // Other survivors may have later revisions, and revisions must not go back.
+        state.topology.revision = info.position.index
+        return state
+    }
+
     /// Converts this state into that of a new cluster with a single node. The topology and API keys stay. The other nodes,
     /// and all tokens, authorities, flow state keys and leases are dropped. So are the records of clients'
     /// certificates, which end with their authority.

@@ -8,10 +8,13 @@ package enum MessageCodec {
     /// The version of the encoding. Nodes refuse messages of any other version.
     package static let version: UInt8 = 1
 
+    /// From this command format on, all nodes know ``Message/Body/received(_:commit:)``.
+    static let receivedFormat: UInt8 = 16
+
     private enum Kind: UInt8 {
         case preVote = 1
         case preVoteAnswer, vote, voteAnswer, append, appended, refused, heartbeat, heartbeatAnswer, chunk, chunkAnswer
-        case read, readAnswer, campaign
+        case read, readAnswer, campaign, received
     }
 
     package static func encode(_ message: Message) -> [UInt8] {
@@ -83,6 +86,10 @@ package enum MessageCodec {
             out.append(index == nil ? 0 as UInt8 : 1)
             out.append(index ?? 0)
         case .campaign: kind = .campaign
+        case .received(let index, let commit):
+            kind = .received
+            out.append(index)
+            out.append(commit)
         }
         out[1] = kind.rawValue
         return out
@@ -128,6 +135,7 @@ package enum MessageCodec {
             let index: LogIndex = try reader.need()
             body = .readAnswer(number, isKnown ? index : nil)
         case .campaign: body = .campaign
+        case .received: body = .received(try reader.need(), commit: try reader.need())
         }
         guard reader.isAtEnd else { throw .malformed("message: extra bytes at its end") }
         return Message(from: from, to: to, term: term, body: body)

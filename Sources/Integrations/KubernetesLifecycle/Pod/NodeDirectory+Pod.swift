@@ -27,7 +27,6 @@ extension NodeDirectory {
     private static let phaseFile = "pod-phase"
     private static let former = "former"
     private var replacedFile: String { path + "/replaced-clusters" }
-    private var recoveryFile: String { path + "/pending-recovery" }
     private var enrollmentFile: String { path + "/enrollment" }
 
     /// `nil` if no pod has used the directory.
@@ -75,13 +74,6 @@ extension NodeDirectory {
     func noteReplacement(of cluster: String) throws {
         let clusters = (replacedClusters.filter { $0 != cluster } + [cluster]).suffix(Self.mostReplaced)
         try Files.replace(replacedFile, Array(clusters.joined(separator: " ").utf8))
-    }
-
-    /// The ID of the cluster that this node has to recover from before it starts again.
-    var pendingRecovery: String? { Files.text(of: recoveryFile) }
-
-    func setPendingRecovery(from cluster: String?) throws {
-        if let cluster { try Files.replace(recoveryFile, Array(cluster.utf8)) } else { Files.remove(recoveryFile) }
     }
 
     /// The names of a member's files. Those that describe the host aren't among them, because pods keep running there.

@@ -26,6 +26,7 @@ package final class PodStatus: Sendable {
     private let fileThread: SerialThread
     private let catchUp: @Sendable () async -> Bool
     private let isAttached: @Sendable () -> Bool
+    private let recover: @Sendable (String) async throws -> Void
     /// An update must not go on if its new pod can't reach the leader. After a boot, the stored topology will do.
     private let needsLeader = getenv(ChartPod.takeOverVariable) != nil
     private let lastContact = Mutex(ContinuousClock.now)
@@ -36,12 +37,14 @@ package final class PodStatus: Sendable {
     /// - Parameters:
     ///   - catchUp: waits a short time for the datapath and the host's rules to have the replica's topology.
     ///   - isAttached: whether the host has its attachment to the pod network.
+    ///   - recover: continues the cluster without the named voter.
     package init(
         pod: ChartPod, replica: Replica, runtime: ControllerRuntime, cluster: String,
-        catchUp: @escaping @Sendable () async -> Bool, isAttached: @escaping @Sendable () -> Bool
+        catchUp: @escaping @Sendable () async -> Bool, isAttached: @escaping @Sendable () -> Bool,
+        recover: @escaping @Sendable (String) async throws -> Void
     ) throws {
         (self.pod, self.replica, self.runtime, self.cluster) = (pod, replica, runtime, cluster)
-        (self.catchUp, self.isAttached) = (catchUp, isAttached)
+        (self.catchUp, self.isAttached, self.recover) = (catchUp, isAttached, recover)
         fileThread = try SerialThread("sel-pod")
     }
 
@@ -101,9 +104,7 @@ package final class PodStatus: Sendable {
             {
                 Log.kubernetes.warning(
                     "Node \(other.name) was deleted, and was one of two voters: recovering without it")
-                try await fileThread.run { [cluster] in try ChartPod.directory.setPendingRecovery(from: cluster) }
-                kill(getpid(), SIGTERM)
-                return
+                return try await recover(other.name)
             }
             guard let isReady, let node = try await pod.node(pod.nodeName),
                 node.cluster != cluster || node.isNetworkUnavailable != !isReady

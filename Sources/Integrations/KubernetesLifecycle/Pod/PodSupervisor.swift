@@ -82,25 +82,10 @@ package struct PodSupervisor {
     package static func recover(arguments: [String]) throws -> Int32 {
         let lease = try HostLease.take(adoptsHelpers: false, needsESPPort: true)
         defer { withExtendedLifetime(lease) {} }
-        return try runRecovery(arguments)
-    }
-
-    private static func runRecovery(_ arguments: [String]) throws -> Int32 {
         try ChartPod.directory.noteReplacement(of: ChartPod.directory.identity().cluster)
         var status: Int32 = 1
         cl_wait(try start(["cluster", "recover"] + arguments), 0, &status)
         return status
-    }
-
-    /// See ``ChartPod/claimRecovery(by:of:without:)``.
-    private static func recoverIfClaimed() throws {
-        let directory = ChartPod.directory
-        guard let claimed = directory.pendingRecovery else { return }
-        let cluster = try directory.identity().cluster
-        if cluster == claimed || directory.unfinished != nil {
-            guard try runRecovery(["--cluster", cluster, "--force", "--json"]) == 0 else { return }
-        }
-        try directory.setPendingRecovery(from: nil)
     }
 
     /// Two nodes would remove each other's interfaces and rules, and so would a cleanup.
@@ -118,7 +103,6 @@ package struct PodSupervisor {
         let directory = ChartPod.directory
         var (hasServed, crashes) = (false, Int32(0))
         while true {
-            try Self.recoverIfClaimed()
             if directory.unfinished != nil {
                 // The container must keep running, or nobody could enter it.
                 Log.kubernetes.error("a recovery was interrupted: run selvage kubernetes recover in this pod again")

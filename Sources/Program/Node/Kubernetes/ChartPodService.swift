@@ -35,6 +35,9 @@ struct ChartPodService: NodeService {
                 let (plan, outcome) = node.host.lastRound
             else { return false }
             return plan.isAttached(to: bridge) && outcome.failures[HostLeg(bridge).boundInterface] == nil
+        } recover: { lost in
+            let caller = Caller(.kubernetes(tenant: ChartPod.tenant), role: .operator)
+            _ = try await node.recover(without: [lost], force: true, by: caller)
         }
         let server = try HealthPortServer()
         healthServer = server

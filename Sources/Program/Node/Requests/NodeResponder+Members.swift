@@ -214,7 +214,8 @@ extension NodeResponder {
             if !force { try await checkQuorum(without: node.id, name, "demotes it") }
         }
         // A demoted voter deletes its keys, but has known them.
-        try await submit([.setRole(node.id, role)] + (role == .learner ? noteSecrets(of: node) : []), by: caller)
+        try await submit(
+            [.setRole(node.id, role)] + (role == .learner ? noteSecrets(of: node, in: replica.state) : []), by: caller)
         caller.audit("\(name) was made a \(role.word)")
     }
 
@@ -223,9 +224,8 @@ extension NodeResponder {
     }
 
     /// Records the secrets that a node knows, if the cluster's format can.
-    private func noteSecrets(of node: NodeRecord) -> [Transaction.Operation] {
-        let state = replica.state
-        return state.format < Transaction.callerFormat ? [] : [.putKnownSecrets(NodeSecrets(state).known(by: node))]
+    func noteSecrets(of node: NodeRecord, in state: ClusterState) -> [Transaction.Operation] {
+        state.format < Transaction.callerFormat ? [] : [.putKnownSecrets(NodeSecrets(state).known(by: node))]
     }
 
     /// Removes a node permanently. Its id can't join again.
@@ -242,7 +242,7 @@ extension NodeResponder {
                 }
             }
         }
-        try await submit([.removeNode(node.id)] + noteSecrets(of: node), by: caller)
+        try await submit([.removeNode(node.id)] + noteSecrets(of: node, in: replica.state), by: caller)
         // Wait until the node is no member: until then majorities include it, and operators stop it as soon as this returns.
         let deadline = ContinuousClock.now + Self.memberPatience
         while node.id != replica.id, replica.state.members.all.contains(node.id), ContinuousClock.now < deadline {

@@ -11,6 +11,7 @@ extension NodeResponder: NodeService {
             await waitHere(for: request.revision, seconds: Double(request.milliseconds) / 1000)
         }
         router.handle(PeerCalls.replicationStatus) { _, _ in try await PeerKnowledge.all(replica.status()) }
+        router.handle(PeerCalls.logStanding) { _, _ in try await logStanding() }
         router.handle(PeerCalls.transferLeadership) { target, node in
             try replica.refuseIfRestricted(node)
             try await replica.transfer(to: target)

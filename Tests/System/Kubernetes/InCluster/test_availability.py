@@ -79,15 +79,15 @@ def restart_etcd(k, script):
 
 
 def test_deleting_one_of_two_voters_restores_quorum(k):
-    """The other voter is only cut off. Afterwards, a restored etcd names it and the former cluster again."""
+    """The other voter is only cut off. Afterwards, a restored etcd lists it as a member again."""
     settle(k, ["n1", "n2"])
     before, former = members(k), cluster_info(k)["cluster"]
     a, d = k.pods("ad")
     restart_etcd(k, "cp -a etcd etcd-backup")
     run("ip", "link", "set", "n2", "nomaster")
     k.api.delete("nodes", "n2")
-    until(lambda: cluster_info(k)["cluster"] != former, "the recovery")
-    recovered = cluster_info(k)["cluster"]
+    until(lambda: "n2" not in members(k), "the recovery")
+    assert members(k) == {name: member for name, member in before.items() if name != "n2"}
     expect("old and new pods work", probes([a, k.pod("n3")], [k.service([d])], 8000, [d]))
     restart_etcd(k, "rm -r etcd/member; cp -a etcd-backup/member etcd")
     # Like an operator after a restore, restart what has cached the lost revisions.
@@ -98,9 +98,9 @@ def test_deleting_one_of_two_voters_restores_quorum(k):
     for node in k.testbed.powered():
         k.testbed.stop(node, "kubelet")
         k.testbed.start_kubelet(node)
-    until(lambda: k.testbed.selvage.status("n2")["cluster"] == recovered, "the return of n2", 180)
+    until(lambda: "n2" in members(k), "the return of n2", 180)
     settle(k, ["n1", "n2"])
-    assert cluster_info(k)["cluster"] == recovered and members(k)["n2"] != before["n2"]
+    assert cluster_info(k)["cluster"] == former and members(k)["n2"] != before["n2"]
     k.api.delete("pods", "b", gracePeriodSeconds=0)
     expect_network(k, "the other voter has joined the survivor", [a, *k.pods("b"), d])
 
