@@ -129,17 +129,23 @@ struct ChangeEndpoints {
     }
 
     /// Counting takes a fraction of the time that reading and validating would.
-    private static func refuseTooManyObjects(in root: Value, by tenant: String, _ topology: Topology) throws(APIError) {
-        guard let limit = topology.limit(.objectsPerChange, of: tenant) else { return }
+    private static func refuseTooManyObjects(in root: Value, by caller: Caller, _ topology: Topology) throws(APIError) {
+        guard caller.role != .operator else { return }
+        let tenants = caller.tenant.map { [$0] } ?? root["tenants"]?.members.map(\.key) ?? []
+        let limits = tenants.compactMap { topology.limit(.objectsPerChange, of: $0) }
+        // A viewer's preview gets the highest limit of its tenants, and never goes without one.
+        guard let limit = limits.max() ?? (caller.tenant == nil ? TenantSettings.Limit.objectsPerChange.standard : nil)
+        else { return }
         let sections = (root["tenants"]?.members ?? []).flatMap(\.value.members)
         let objects = sections.filter { $0.key != "limits" && $0.key != "lifetimes" }.flatMap(\.value.members)
         // Ports and port groups may be written as lists, whose items may be maps again.
         func size(_ section: Value?) -> Int { section?.items.reduce(0) { $0 + max(1, $1.members.count) } ?? 0 }
         let listed = sections.filter { $0.key == PortGroup.kind.section }.reduce(0) { $0 + $1.value.items.count }
         let count = objects.reduce(listed) { $0 + 1 + size($1.value["ports"]) }
-        guard count > limit, case let new = count - topology.keys.count(where: { $0.tenant == tenant }), new > limit
+        guard count > limit, case let named = Set(tenants),
+            case let new = count - topology.keys.count(where: { $0.tenant.map(named.contains) == true }), new > limit
         else { return }
-        throw .overLimit(.objectsPerChange, of: tenant, new, limit, "split the change")
+        throw .overLimit(.objectsPerChange, of: tenants[0], new, limit, "split the change")
     }
 
     private static func plan(_ text: String, _ call: Call, _ state: ClusterState, _ keep: Bool) throws -> (
@@ -148,8 +154,8 @@ struct ChangeEndpoints {
         let isLab = try call.flag("lab")
         let file = call.query["file"] ?? "manifest"
         let parsed = try? YAMLReader.parse(text, file: file)
+        if let parsed { try refuseTooManyObjects(in: parsed, by: call.caller, state.topology) }
         if let parsed, let tenant = call.caller.tenant {
-            try refuseTooManyObjects(in: parsed, by: tenant, state.topology)
             try call.refuseBGPSecrets(in: parsed["tenants"]?[tenant]?["routers"])
         }
         let manifest: Manifest

@@ -87,9 +87,10 @@ extension ChangeEndpoints {
     ) {
         let (before, after) = (editor.result.base, editor.topology)
         let changes = editor.result.changed.map { ObjectChange(key: $0, before: before[$0], after: after[$0]) }
+        let tenants = Set(changes.compactMap(\.key.tenant))
         if editor.formerKeys.isEmpty {
-            let known = before.unknownNames(besides: before).map(\.reason)
-            let misspelled = after.unknownNames(besides: before).filter { !known.contains($0.reason) }
+            let known = before.unknownNames(besides: before, of: tenants).map(\.reason)
+            let misspelled = after.unknownNames(besides: before, of: tenants).filter { !known.contains($0.reason) }
             if !misspelled.isEmpty { throw APIError(.invalid, misspelled) }
         } else {
             // A concurrent change may mention the old name.
@@ -104,7 +105,6 @@ extension ChangeEndpoints {
             }
             return item
         }
-        let tenants = Set(changes.compactMap(\.key.tenant))
         let created = tenants.subtracting(before.tenants)
         var warnings = changes.contains(where: \.affectsPackets) ? after.warnings(of: tenants) : []
         if !warnings.isEmpty { warnings.removeAll(where: before.warnings(of: tenants).contains) }

@@ -122,8 +122,14 @@ extension APIError {
         .init(401, "unauthorized", "Not authenticated", detail)
     }
 
+    static let lagging = APIError(
+        503, "no-quorum", "This node is behind",
+        "this node lacks recent changes, so it can't check credentials: use another node, or run selvage status on its host"
+    )
+
     /// The error for a request or stream whose credential was valid at its start.
-    package static let credentialEnded = unauthorized("the key or certificate is no longer valid")
+    package static let credentialEnded = unauthorized(
+        "the key or certificate is no longer valid, or this node has fallen too far behind to tell")
 }
 
 /// API keys for programs, in the form `selvage.NAME.SECRET`.

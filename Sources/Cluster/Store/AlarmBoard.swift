@@ -5,7 +5,7 @@ import Wire
 
 /// The current alarms of a node. Any thread may use it, and it never waits for a disk or another node.
 package final class AlarmBoard: Sendable {
-    /// Alarms of one kind, at most. More would bury the others.
+    /// Alarms of one kind, at most, unless more tenants have one. More would bury the others.
     package static let mostOfKind = 64
 
     /// By kind and subject.
@@ -52,7 +52,9 @@ package final class AlarmBoard: Sendable {
             let old = alarms[kind] ?? [:]
             var new = old
             edit(&new)
-            for subject in new.keys.sorted().dropFirst(Self.mostOfKind) { new[subject] = nil }
+            if new.count > Self.mostOfKind {
+                new = Dictionary(uniqueKeysWithValues: Self.kept(of: new.values).map { ($0.subject, $0) })
+            }
             alarms[kind] = new
             return (old, new)
         }

@@ -2,6 +2,7 @@
 import ArgumentParser
 import Fields
 import FoundationEssentials
+import Wire
 
 /// The options with which every command selects its output.
 struct OutputOptions: ParsableArguments {
@@ -26,9 +27,8 @@ struct OutputOptions: ParsableArguments {
         let encoder = JSONEncoder()
         encoder.outputFormatting = [.prettyPrinted, .sortedKeys, .withoutEscapingSlashes]
         let bytes = Array(try encoder.encode(try value()))
-        printVerbatim(
-            format == .json
-                ? String(decoding: bytes, as: UTF8.self) : try Value(json: bytes).yamlLines.joined(separator: "\n"))
+        guard format == .json else { return printVerbatim(try Value(json: bytes).yamlLines.joined(separator: "\n")) }
+        printVerbatim(String(decoding: bytes, as: UTF8.self).escapingControlCharactersInJSON)
     }
 
     /// Prints a table without its empty columns, or the remark `none` if it has no rows.

@@ -29,4 +29,18 @@ extension String {
         }
         return escaped
     }
+
+    /// The same JSON text, safe to display. JSON itself requires escapes only for C0 controls.
+    package var escapingControlCharactersInJSON: String {
+        guard utf8.contains(where: { $0 >= 0x7f }) else { return self }
+        var escaped = ""
+        for scalar in unicodeScalars {
+            if scalar.value >= 0x7f, scalar.isDisplayControl {
+                escaped += "\\u" + String(scalar.value | 0x10000, radix: 16).dropFirst()
+            } else {
+                escaped.unicodeScalars.append(scalar)
+            }
+        }
+        return escaped
+    }
 }

@@ -13,7 +13,7 @@ struct TerminalOutputTests {
 
     #if compiler(>=6.2)
         /// An exit test, because only a child process has a standard output of its own.
-        @Test func `output for people is escaped, and JSON is not`() async throws {
+        @Test func `output for people is escaped, and JSON in its own way`() async throws {
             let result = try await #require(
                 processExitsWith: .success, observing: [\.standardOutputContent, \.standardErrorContent]
             ) {
@@ -22,7 +22,7 @@ struct TerminalOutputTests {
                 try OutputOptions.parse(["--json"]).show(["\u{202e}"]) {}
             }
             let output = String(decoding: result.standardOutputContent, as: UTF8.self)
-            #expect(output.contains("\(Self.escaped)\n[\n  \"\u{202e}\"\n]\n"))
+            #expect(output.contains("\(Self.escaped)\n[\n  \"\\u202e\"\n]\n"))
             #expect(String(decoding: result.standardErrorContent, as: UTF8.self).contains(Self.escaped))
         }
     #endif

@@ -38,6 +38,28 @@ struct TenantFairnessTests {
         }
     }
 
+    @Test func `declarations in JSON are counted before they are read`() async throws {
+        try await Site.with(Self.manifest) { site in
+            // Reading would complain about the names.
+            let body = #"{"workloads": [\#(list(2000) { #"{"name": "w \#($0)"}"# })]}"#
+            let answer = await site.client(.tenant("beta")).send("PUT", "/v1/bridges/beta/large", body)
+            #expect(
+                answer.status == 422 && answer.text.contains("more than 1024 entries"), "\(answer.text.prefix(300))")
+        }
+    }
+
+    @Test func `a viewer's preview has a limit on new objects`() async throws {
+        try await Site.with(Self.manifest) { site in
+            func preview(ports: Int) async -> Site.Answer {
+                let bridge = "{ bridges: { b: { ports: [\(list(ports) { "p\($0)" })] } } }"
+                return await site.client(.viewer)
+                    .send("POST", "/v1/apply?dryRun=true", "tenants: { x: \(bridge), y: \(bridge) }")
+            }
+            #expect(await preview(ports: 10).status == 200)
+            #expect(await preview(ports: 3000).text.contains("objectsPerChange"))
+        }
+    }
+
     @Test func `two concurrent changes can't break an expectation together`() async throws {
         try await Site.with(Self.manifest) { site in
             let (beta, before) = (site.client(.tenant("beta")), site.topology)

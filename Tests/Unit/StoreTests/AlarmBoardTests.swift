@@ -26,6 +26,15 @@ struct AlarmBoardTests {
         #expect(log.lines.count == 2)
     }
 
+    @Test(arguments: [1, 100])
+    func `one tenant's alarms hide no other tenant's`(others: Int) {
+        let subjects = (0..<1000).map { "a/p\($0)" } + (0..<others).map { "z\($0)/p" }
+        let board = AlarmBoard()
+        board.set(.pool, subjects.map { Alarm(.pool, about: $0, "no member", remedy: "add one") })
+        #expect(board.all.count { $0.subject.hasPrefix("z") } == others)
+        #expect(board.all.count == max(AlarmBoard.mostOfKind, others + 1))
+    }
+
     @Test func `alarms of one kind are limited, and don't displace other kinds`() {
         let board = AlarmBoard()
         board.set(.pool, (0..<1000).map { Alarm(.pool, about: "t/p\($0)", "no member", remedy: "add one") })

@@ -12,8 +12,8 @@ extension Alarm.Kind {
             `--stale` can still read its possibly outdated configuration. Without a leader, `selvage cluster status` \
             exits with status 5.
             * **Action:** Start the voting nodes that the alarm names, or open TCP port 7420. If a majority is \
-            permanently lost, run `selvage cluster recover`. On a removed node, empty the data directory and join \
-            again.
+            permanently lost, [recover](../how-to/backup.md#recover-from-a-lost-majority). On a removed node, empty \
+            the data directory and join again.
             """
         case .reserve:
             """
@@ -59,7 +59,8 @@ extension Alarm.Kind {
             """
             * **Cause:** A disk sync fails, the node can't apply a log entry or snapshot, or its Raft log contradicts \
             the cluster's.
-            * **Impact:** The node stops taking part in consensus. The host keeps forwarding.
+            * **Impact:** The node stops taking part in consensus, and refuses remote API clients. The host keeps \
+            forwarding.
             * **Action:** Check the disk with `dmesg`, or upgrade the node if the leader runs a newer version. Then \
             run `systemctl restart selvage`. If the logs conflict, remove the node, empty its data directory and join \
             again.
@@ -107,7 +108,7 @@ extension Alarm.Kind {
         case .unwritable:
             """
             * **Cause:** Writes to the data directory fail because the disk is full, out of inodes or read-only.
-            * **Impact:** The host forwards with its last topology, but receives no changes and rejects changes from \
+            * **Impact:** The host applies the cluster's changes only in memory, and rejects changes from \
             its API clients. If the node is the Raft leader, it transfers leadership, provided that the other voters \
             form a quorum. If the alarm names `journal`, connection tracking state isn't saved for a restart.
             * **Action:** Free space or inodes, or remount the disk read-write. The node resumes automatically.

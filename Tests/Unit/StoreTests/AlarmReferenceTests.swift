@@ -21,7 +21,7 @@ import Testing
         * The [metric](../how-to/monitoring.md) `selvage_problems` counts a node's alarms by the label `kind`.
 
         Unless noted below, an alarm clears automatically when its cause is gone; you don't need to acknowledge it. \
-        A node keeps up to \(AlarmBoard.mostOfKind) alarms of each kind. Port numbers on this page are the defaults. \
+        A node keeps up to \(AlarmBoard.mostOfKind) alarms of each kind, and at least one for each tenant. Port numbers on this page are the defaults. \
         To start from a symptom, see [Troubleshooting](../how-to/troubleshooting.md).
         """
 

@@ -36,13 +36,22 @@ extension Topology {
 
     /// Ports and devices that rules name, but that are neither here nor `known`. Rules may outlive them, so the log accepts that.
     /// In a manifest it is a typing error, and the rule would never match.
-    package func unknownNames(besides known: Topology) -> [Problem] {
+    ///
+    /// - Parameter tenants: those whose rules to check; `nil`: all.
+    package func unknownNames(besides known: Topology, of tenants: Set<String>? = nil) -> [Problem] {
         var found: [Problem] = []
+        // Each name is compared with each pattern of its bridge. Past this bound, names count as declared.
+        var comparisonsLeft = 100_000
+        func mayBeDeclared(_ path: PortPath) -> Bool {
+            guard let bridge = bridges[path.device], !bridge.workloads.isEmpty else { return false }
+            comparisonsLeft -= bridge.workloads.count
+            return comparisonsLeft < 0 || bridge.declares(path.name)
+        }
         func check(_ condition: Condition, _ object: String, _ tenant: String) {
             for port in (condition.inPorts?.value ?? []).union(condition.outPorts?.value ?? []).sorted() {
                 // Each suggestion compares the name with all ports.
                 guard found.count < Problem.maxReported, let path = PortPath("\(tenant)/\(port)"), ports[path] == nil,
-                    known.ports[path] == nil, !isDeclared(path)
+                    known.ports[path] == nil, !mayBeDeclared(path)
                 else {
                     continue
                 }
@@ -54,10 +63,10 @@ extension Topology {
             else { return }
             found.add(object, "device \(device.name) does not exist", remedy: "name a bridge or router of \(tenant)")
         }
-        for chain in chains.values {
+        for chain in chains.values where tenants?.contains(chain.path.tenant) != false {
             for rule in chain.rules { check(rule.condition, "chain \(chain.path) rule \(rule.id)", chain.path.tenant) }
         }
-        for router in routers.values {
+        for router in routers.values where tenants?.contains(router.path.tenant) != false {
             for rule in router.translation.rules {
                 check(rule.condition, "\(router.path) nat rule \(rule.id)", router.path.tenant)
             }

@@ -144,14 +144,24 @@ extension Bridge {
 
 /// Whether a text fits a pattern in which `*` stands for any characters.
 private func matches(_ text: String, pattern: String) -> Bool {
-    let parts = pattern.utf8.split(separator: UInt8(ascii: "*"), omittingEmptySubsequences: false)
-    guard let first = parts.first, let last = parts.last, text.utf8.starts(with: first) else { return false }
-    var rest = text.utf8.dropFirst(first.count)
-    for part in parts.dropFirst().dropLast() {
-        while !rest.starts(with: part) {
-            if rest.popFirst() == nil { return false }
+    // Without allocations, because a bridge's thousand patterns may each meet thousands of names.
+    let (name, glob) = (text.utf8.span, pattern.utf8.span)
+    let star = UInt8(ascii: "*")
+    var at = (name: 0, glob: 0)
+    var afterStar: (name: Int, glob: Int)?
+    while at.name < name.count {
+        if at.glob < glob.count, glob[at.glob] == star {
+            at.glob += 1
+            afterStar = at
+        } else if at.glob < glob.count, glob[at.glob] == name[at.name] {
+            at = (at.name + 1, at.glob + 1)
+        } else if let last = afterStar {
+            at = (last.name + 1, last.glob)
+            afterStar = at
+        } else {
+            return false
         }
-        rest = rest.dropFirst(part.count)
     }
-    return rest.reversed().starts(with: last.reversed())
+    while at.glob < glob.count, glob[at.glob] == star { at.glob += 1 }
+    return at.glob == glob.count
 }

@@ -136,7 +136,7 @@ extension WorkloadSettings: Record {
             settings.name = name
             return settings
         }
-        if value.members.count > maxPerBridge {
+        if max(value.members.count, value.items.count) > maxPerBridge {
             scope.mistake(value, "has more than \(maxPerBridge) entries", "use patterns such as web-*")
             return nil
         }

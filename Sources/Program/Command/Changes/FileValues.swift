@@ -8,6 +8,8 @@ import Wire
 enum FileValues {
     /// Keys whose values are whole texts. For other keys, `@` is an ordinary character.
     private static let textKeys = ["userData", "snippet"]
+    /// One IPv6 range can expand to 254 networks. The bound exceeds a group's size, because lists repeat entries.
+    private static let maxExpanded = 4 * AddressGroup.membersPerGroup
 
     /// Takes the words that need more than `Assignments` can do. Returns their fields, and the other words.
     static func fields(in words: [String], of kind: ObjectKind) throws -> (fields: Value, rest: [String]) {
@@ -33,7 +35,8 @@ enum FileValues {
 
     /// The networks of an address group. Each word is a file, `-`, or a text in the format of ``AddressList``.
     static func addresses(in words: [String]) throws -> [Value] {
-        try words.flatMap { word -> [Value] in
+        var expanded = 0
+        return try words.flatMap { word -> [Value] in
             let path = word == "-" ? word : word.hasPrefix("@") ? String(word.dropFirst()) : nil
             let entries = AddressList.entries(in: try path.map { try ManifestFile.text(at: $0) } ?? word)
             let name = path.map { $0 == "-" ? "standard input" : $0 }
@@ -45,6 +48,14 @@ enum FileValues {
                 if let networks = entry.text.utf8.contains(UInt8(ascii: "-"))
                     ? AddressList.networks(inRange: entry.text) : nil
                 {
+                    expanded += networks.count
+                    guard expanded <= maxExpanded else {
+                        throw Complaint(
+                            "\(name ?? "the list"):\(entry.line): the ranges up to here need \(expanded) networks",
+                            remedy:
+                                "an address group holds \(AddressGroup.membersPerGroup): round the ranges to whole networks"
+                        )
+                    }
                     return networks.map(Value.text)
                 }
                 guard let name, IPAddress(entry.text) == nil, (try? Prefix(parsing: entry.text)) == nil else {

@@ -87,6 +87,7 @@ struct ObserveCommand: ReportingCommand {
                 output.isTable
                 ? Columns.lines(news.map(Self.cells), width: output.width)
                 : try news.map { String(decoding: try JSONEncoder().encode($0), as: UTF8.self) }
+                    .map(\.escapingControlCharactersInJSON)
             guard writeOut(Array(lines.map { $0 + "\n" }.joined().utf8)) else { return }
             if case let before = last?.leftOut ?? 0, answer.leftOut > before {
                 note("at least \(answer.leftOut - before) packets were omitted because of high traffic volume")

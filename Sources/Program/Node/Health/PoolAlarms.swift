@@ -8,8 +8,6 @@ import Topology
 import Wire
 
 extension Agent {
-    /// Further frontends without a server are only counted.
-    private static let maxFrontendAlarms = 64
     private static let maxNamedFrontends = 12
 
     /// Alarms about frontends that conflict, or have no server for new connections.
@@ -40,25 +38,26 @@ extension Agent {
                 unserved[alarm, default: []].insert(frontend.name)
             }
         }
-        var alarms = unserved.sorted { ($0.key.subject, $0.key.cause) < ($1.key.subject, $1.key.cause) }
-            .prefix(Self.maxFrontendAlarms).map { alarm, names in
-                var alarm = alarm
-                let sorted = names.sorted()
-                alarm.cause = "\(sorted[0]) has \(alarm.cause)"
-                if names.count > 1 {
-                    let others = sorted.dropFirst().prefix(Self.maxNamedFrontends)
-                    let more = names.count - 1 - others.count
-                    alarm.cause += " (also \(others.joined(separator: ", "))\(more > 0 ? " and \(more) more" : ""))"
-                }
-                return alarm
+        var alarms = AlarmBoard.kept(of: unserved.keys).map { alarm in
+            let names = unserved[alarm] ?? []
+            var alarm = alarm
+            let sorted = names.sorted()
+            alarm.cause = "\(sorted[0]) has \(alarm.cause)"
+            if names.count > 1 {
+                let others = sorted.dropFirst().prefix(Self.maxNamedFrontends)
+                let more = names.count - 1 - others.count
+                alarm.cause += " (also \(others.joined(separator: ", "))\(more > 0 ? " and \(more) more" : ""))"
             }
+            return alarm
+        }
         if unserved.count > alarms.count {
             alarms.append(
                 Alarm(
                     .pool, about: "more", "\(unserved.count - alarms.count) more pools and workloads serve no frontend",
                     remedy: "see selvage get vips"))
         }
-        let conflicts = Set(stored.frontendConflicts().map { $0.description() }).sorted()
+        // Their subjects don't begin with a tenant, so the board's limit would count each as a tenant of its own.
+        let conflicts = Set(stored.frontendConflicts().map { $0.description() }).sorted().prefix(AlarmBoard.mostOfKind)
         return alarms + fullPoolAlarms(inForce)
             + conflicts.map { Alarm(.pool, about: $0, $0, remedy: FrontendConflict.remedy) }
     }
