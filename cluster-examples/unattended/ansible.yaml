@@ -1,6 +1,6 @@
 # Creates a cluster from the inventory group "selvage", or adds the hosts that are missing. The first host bootstraps it.
 #   ansible-playbook -i inventory ansible.yaml -e selvage_package=/path/to/selvage.deb
-# Optional host variables: selvage_name, selvage_address.
+# Optional host variables: selvage_name, selvage_address. For unencrypted tunnels, add -e selvage_encrypt=false.
 - name: Set up a Selvage cluster
   hosts: selvage
   become: true
@@ -27,7 +27,9 @@
       when: inventory_hostname == founder
       block:
         - name: Create the cluster
-          ansible.builtin.command: selvage cluster init {{ node_options }}
+          ansible.builtin.command: >-
+            selvage cluster init {{ node_options }}
+            {{ '--encrypt' if selvage_encrypt | default(true) | bool else '--no-encrypt' }}
           register: init
           changed_when: init.rc == 0 and (init.stdout | from_json).changed
 

@@ -17,7 +17,8 @@ struct ClusterEndpoints {
             status, tokens, makeToken, deleteToken, join, authorities, rotate, rotateSecret, setRole, secrets, remove,
             transfer, upgrade, snapshot,
         ]
-        return (own + CredentialEndpoints(node: node).all).map(confirmingCaller) + [recover]
+        let changes = own + CredentialEndpoints(node: node).all + TrustEndpoints(node: node).all
+        return changes.map(confirmingCaller) + [recover, probe]
     }
 
     /// Makes an operator's change check its caller against the leader's state. Otherwise a node that lags would let a
@@ -93,6 +94,20 @@ struct ClusterEndpoints {
         ) { [node] call in try .json(try await node.join(try call.decode(), by: call.caller)) }
     }
 
+    private var probe: Endpoint {
+        Endpoint(
+            method: .post, path: "/v1/cluster/probes", id: "exchange-probes", tag: "cluster",
+            summary: "Test the port of encrypted tunnels between this node and the calling one, which has just joined.",
+            access: .known, parameters: [.query("nonce", .integer(0...Int.max), "Identifies the probes.")],
+            answers: [.init(status: 200, text: "What has arrived so far.", schema: .any)], problems: [403, 404]
+        ) { [node] call in
+            guard case .node(let host) = call.caller.principal else {
+                throw APIError(403, "forbidden", "Permission denied", "this is for nodes: use selvage doctor")
+            }
+            return try .json(try node.exchangeProbes(UInt64(call.number("nonce", 0...Int.max) ?? 0), with: host))
+        }
+    }
+
     private var authorities: Endpoint {
         Endpoint(
             method: .get, path: "/v1/cluster/authorities", id: "authorities", tag: "cluster",
@@ -107,7 +122,7 @@ struct ClusterEndpoints {
                     authorities: state.authorities.values.sorted { $0.fingerprint < $1.fingerprint }.map {
                         .init(
                             fingerprint: $0.fingerprint, state: $0.state.word, expires: rfc3339($0.notAfter),
-                            certificate: $0.certificate)
+                            certificate: $0.certificate, requiresRecords: $0.requiresRecords)
                     }))
         }
     }

@@ -151,8 +151,10 @@ struct CredentialEndpoints {
             let key = AccessKey(
                 name: request.name, role: role, secretHash: Cryptography.sha256(secret), created: now,
                 expires: request.days.map { now + Int64($0) * 86_400 } ?? 0)
-            let exists = try await node.state(for: call).keys[key.name] != nil
-            try await node.submit([.putKey(key)], by: call.caller)
+            let state = try await node.state(for: call)
+            let exists = state.keys[key.name] != nil
+            let issuers = state.ifSupported([node.noteIssuers(of: .key(key.name), for: call.caller)])
+            try await node.submit([.putKey(key)] + issuers, by: call.caller)
             call.caller.audit("key \(key.name) (\(role)) was \(exists ? "replaced" : "created")")
             let text = AccessKeys.text(name: key.name, secret: secret)
             var answer = Self.answer(key, text)

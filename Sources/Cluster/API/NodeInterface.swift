@@ -22,6 +22,8 @@ package protocol NodeInterface: ReplicatedNode {
     func clusterStatus() async throws -> ClusterAnswer
     /// Has the node of a host measure that host and its paths to all other nodes.
     func examine(_ host: String) async throws -> HostFacts
+    /// Sends a probe to another host's port for encrypted tunnels, and tells whether one from there has arrived.
+    func exchangeProbes(_ nonce: UInt64, with host: String) throws -> ProbeAnswer
 
     /// Whether an interface of this host leads to a machine.
     func isPresent(_ interface: String) -> Bool

@@ -129,6 +129,7 @@ extension Schemas {
             Property("role", .string(values: ["voter", "learner"]), required: true, "Role of the node."),
             Property("peers", .map(.string()), required: true, "The nodes: id and peer address."),
             Property("encryptedZones", .any, "At `revision`, all zones but those in `clear` were encrypted."),
+            Property("roster", .any, "The nodes to trust until the new node has the cluster's state."),
         ])
     static let authorities = Schema.named(
         "Authorities",
@@ -144,6 +145,8 @@ extension Schemas {
                             "Only the active CA signs certificates."),
                         Property("expires", time, required: true, "Expiry."),
                         Property("certificate", .string(), required: true, "Its certificate, PEM."),
+                        Property(
+                            "requiresRecords", .boolean, "Whether nodes refuse what a former voter signs with its key."),
                     ])), required: true, "The CA certificates."),
         ])
     static let keyRequest = Schema.named(
@@ -268,6 +271,7 @@ extension Schemas {
             Property("refusals", .array(.string()), required: true, "Why connections were refused lately."),
             Property("alarms", .array(.string()), required: true, "Problems that need an operator."),
             Property("format", .integer(1...255), "Newest command format that the cluster logs."),
+            Property("restrictsWorkers", .boolean, "Whether learners are workers."),
             Property("upgrade", .string(), "Remaining steps of an upgrade; missing when it is finished."),
             Property("nodes", .array(node), required: true, "The nodes, by name."),
         ])

@@ -45,6 +45,8 @@ package struct ClusterAnswer: Codable, Sendable {
     package var format: Int?
     /// Remaining steps of an upgrade. `nil` if it is finished.
     package var upgrade: String?
+    /// Whether learners are workers. `nil` from nodes before 0.7.0.
+    package var restrictsWorkers: Bool?
 
     package init(
         cluster: String, name: String, node: String, leader: String? = nil, term: UInt64, lastIndex: UInt64,

@@ -109,11 +109,14 @@ package struct JoinAnswer: Codable, Sendable {
     package var encryptedZones: EncryptedZones?
     /// The MTU of the zone `default`. Nodes before 0.7 don't send it.
     package var underlayMTU: Int?
+    /// Only if it is restrictive.
+    package var roster: Roster?
 
     package init(
         cluster: String, certificate: String, authorities: String, role: String, peers: [String: String],
-        encryptedZones: EncryptedZones?, underlayMTU: Int?
+        encryptedZones: EncryptedZones?, underlayMTU: Int?, roster: Roster?
     ) {
+        self.roster = roster
         self.underlayMTU = underlayMTU
         self.encryptedZones = encryptedZones
         self.cluster = cluster
@@ -121,6 +124,23 @@ package struct JoinAnswer: Codable, Sendable {
         self.authorities = authorities
         self.role = role
         self.peers = peers
+    }
+}
+
+/// A node's side of a test of the port for encrypted tunnels.
+package struct ProbeAnswer: Codable, Sendable {
+    package var host: String
+    /// Its tunnel address in the zone `default`.
+    package var address: String
+    package var peerPort: Int
+    /// Whether a probe from the caller has arrived; `nil` if the node can't listen for probes.
+    package var hasHeard: Bool?
+    /// Whether it could send a probe.
+    package var hasSent: Bool
+
+    package init(host: String, address: String, peerPort: Int, hasHeard: Bool?, hasSent: Bool) {
+        (self.host, self.address, self.peerPort) = (host, address, peerPort)
+        (self.hasHeard, self.hasSent) = (hasHeard, hasSent)
     }
 }
 
@@ -139,8 +159,13 @@ package struct AuthoritiesAnswer: Codable, Sendable {
         package var expires: String
         /// PEM.
         package var certificate: String
+        /// Whether nodes refuse what a former voter signs with its key. `nil` from nodes before 0.7.0.
+        package var requiresRecords: Bool?
 
-        package init(fingerprint: String, state: String, expires: String, certificate: String) {
+        package init(
+            fingerprint: String, state: String, expires: String, certificate: String, requiresRecords: Bool? = nil
+        ) {
+            self.requiresRecords = requiresRecords
             self.fingerprint = fingerprint
             self.state = state
             self.expires = expires
@@ -239,6 +264,17 @@ package struct SecretAnswer: Codable, Sendable, Equatable {
     package init(_ secret: String, remedy: String) {
         self.secret = secret
         self.remedy = remedy
+    }
+}
+
+/// The credentials that were revoked for a removed node.
+package struct RevokedCredentials: Codable, Sendable {
+    package var keys: [String]
+    package var certificates: [String]
+    package var tokens: [String]
+
+    package init(keys: [String], certificates: [String], tokens: [String]) {
+        (self.keys, self.certificates, self.tokens) = (keys, certificates, tokens)
     }
 }
 

@@ -56,4 +56,8 @@ package enum Fault: String, Hashable, Sendable, CaseIterable {
     case recoversWithoutGap
     /// A survivor stands for election among the former members, in a term that it has from the recovery.
     case campaignsInOldGeneration
+    /// Lets a worker lead and vote.
+    case followsWorkers
+    /// Adopts a worker's term however often it is raised.
+    case adoptsWorkersTerms
 }

@@ -90,7 +90,7 @@ extension Raft {
 
     mutating func receive(_ message: Message, _ effects: inout [Effect]) {
         // Ignore messages for an earlier node at this address, and messages from this member itself.
-        guard message.to == id, message.from != id else { return }
+        guard message.to == id, message.from != id, admits(message) else { return }
         // The term of a recovery must stay unknown until its snapshot is durable.
         if isInstalling, installer == nil { return }
         if isRestored, case .preVote(let last) = message.body { notePreVote(message, last) }

@@ -43,6 +43,11 @@ package struct Raft: Sendable {
     /// The latest pre-vote of each member, kept while this one is restored and has no leader.
     var preVotes: [NodeID: (term: Term, last: LogPosition)] = [:]
 
+    /// The nodes that may lead and vote besides the voters in the log; `nil` if all may. See `Raft+Workers.swift`.
+    package var trustedVoters: Set<NodeID>?
+    /// The workers whose term this run has adopted.
+    var raisedTerm: Set<NodeID> = []
+
     // Disk. One write is in progress at a time. Changes made meanwhile form the next one, which groups them.
     /// Entries up to here are durable.
     package internal(set) var written: LogIndex

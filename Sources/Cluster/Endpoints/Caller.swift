@@ -90,10 +90,18 @@ package enum Credential: Sendable {
             guard let node = state.nodes[peer.node] else {
                 return .failure(.unauthorized("node \(peer.node) isn't a member of this cluster: join it first"))
             }
+            if state.isExposed(validity.authority), state.nodeKeys[node.id]?.contains(validity.keyHash) != true {
+                return .failure(.unrecorded)
+            }
             // Nodes only read here. They propose changes over their own connections, as cluster members.
             return .success(Caller(.node(node.name), role: .viewer))
         case .client(let client, let validity):
             if let problem = Self.problem(of: validity, client.cluster, state, now) { return .failure(problem) }
+            // Whoever has the CA's key can choose any serial, so only the fingerprint counts.
+            if state.isExposed(validity.authority), state.clients[validity.serial]?.fingerprint != validity.fingerprint
+            {
+                return .failure(.unrecorded)
+            }
             return .success(Caller(.certificate(client.name), role: client.role))
         }
     }
@@ -121,6 +129,10 @@ extension APIError {
     package static func unauthorized(_ detail: String) -> APIError {
         .init(401, "unauthorized", "Not authenticated", detail)
     }
+
+    fileprivate static let unrecorded = unauthorized(
+        "the cluster has no record of the certificate, and a former voter has its CA's key: ask an operator for a new one"
+    )
 
     static let lagging = APIError(
         503, "no-quorum", "This node is behind",

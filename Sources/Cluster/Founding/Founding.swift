@@ -64,7 +64,7 @@ package enum Founding {
     /// - Returns: the cluster's id.
     package static func found(
         _ node: Node, cluster name: String, in directory: NodeDirectory, lifetime: Int64 = certificateLifetime,
-        encrypts: Bool = false, underlayMTU: Int? = nil
+        encrypts: Bool = false, underlayMTU: Int? = nil, restrictsWorkers: Bool = false
     ) throws -> String {
         guard !directory.isInUse else { throw inUse(directory) }
         try directory.create()
@@ -78,7 +78,8 @@ package enum Founding {
             NodeDirectory.Identity(
                 cluster: cluster, clusterName: name, node: identity.node.description, name: node.name,
                 peerAddress: node.peerAddress, apiAddress: node.apiAddress, tunnelAddress: node.tunnelAddress,
-                isFounder: true, peers: [:], encryptedZones: encrypts ? .fromFounding : nil, underlayMTU: underlayMTU))
+                isFounder: true, peers: [:], encryptedZones: encrypts ? .fromFounding : nil, underlayMTU: underlayMTU,
+                restrictsWorkers: restrictsWorkers ? true : nil))
         return cluster
     }
 
@@ -258,7 +259,7 @@ package enum Founding {
             NodeDirectory.Identity(
                 cluster: answer.cluster, clusterName: "", node: id.description, name: node.name,
                 peerAddress: node.peerAddress, apiAddress: node.apiAddress, tunnelAddress: node.tunnelAddress,
-                isFounder: false, peers: answer.peers, encryptedZones: answer.encryptedZones))
+                isFounder: false, peers: answer.peers, encryptedZones: answer.encryptedZones, roster: answer.roster))
         try? FileManager.default.removeItem(atPath: directory.path + "/joining")
         return answer
     }

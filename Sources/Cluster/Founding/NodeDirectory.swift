@@ -44,6 +44,10 @@ package struct NodeDirectory: Sendable {
         package var encryptedZones: EncryptedZones?
         /// The MTU with which a founder creates the zone `default`; `nil`: the usual one.
         package var underlayMTU: Int?
+        /// Whether a founder restricts workers from the start.
+        package var restrictsWorkers: Bool?
+        /// The cluster's roster when the node joined, if that was restrictive.
+        package var roster: Roster?
 
         package var id: NodeID { NodeID(UInt64(node, radix: 16) ?? 0) }
         /// Identity as written in certificates.

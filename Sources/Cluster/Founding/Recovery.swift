@@ -117,6 +117,7 @@ extension Founding {
         identity.cluster = new.identity.cluster
         identity.isFounder = false
         identity.peers = [:]
+        identity.roster = nil
         identity.encryptedZones = new.state.topology.encryptedZones
         try directory.write(identity)
         directory.unmark()
@@ -189,7 +190,7 @@ extension Founding {
         let name = identity.clusterName.isEmpty ? state.cluster?.name ?? "selvage" : identity.clusterName
         return (
             state.refounded(
-                as: ClusterRecord(id: cluster, name: name), node: node, authority: record,
+                as: ClusterRecord(id: cluster, name: name), node: node, keyHash: certificate.keyHash, authority: record,
                 host: state.topology.host(identity.name, at: identity.tunnelAddress), at: position), peer
         )
     }

@@ -33,6 +33,8 @@ package final class PathProber: Sendable {
         var inFlows: TunnelPath
         /// False for the tunnel that is only probed while encryption is switched.
         var carries: Bool
+        /// A removed host gets no probes. Its tunnel stays listed, so that it goes down and the host counts as failed.
+        var isRemoved: Bool
     }
     /// Times of a tunnel's probes, monotonic nanoseconds.
     private struct Times {
@@ -113,7 +115,7 @@ package final class PathProber: Sendable {
                     guard let port = ports[path.end], targets[path]?.carries != true else { continue }
                     targets[path] = Target(
                         host: other, port: port, zone: tunnel.zone, inFlows: path.inFlows,
-                        carries: carrier == tunnel.zone.carrier)
+                        carries: carrier == tunnel.zone.carrier, isRemoved: topology.hosts[other]?.isRemoved == true)
                 }
             }
         }
@@ -307,7 +309,9 @@ package final class PathProber: Sendable {
     {
         var probes: [BFDProbe] = []
         for effect in effects {
-            guard case .send(let path, let packet) = effect, let target = state.targets[path] else { continue }
+            guard case .send(let path, let packet) = effect, let target = state.targets[path], !target.isRemoved else {
+                continue
+            }
             probes.append(probe(packet, target))
             guard packet.state == .up, let times = state.times[path], times.fullSize != nil,
                 now >= times.fullSizeSent + PathProber.fullSizeNanoseconds

@@ -135,7 +135,8 @@ package struct FabricTables: Sendable {
         overlayMTU = topology.overlayMTU(at: localHost) ?? 1500
         for (index, name) in hostNames.enumerated() {
             indexOfHost[name] = Int32(index)
-            let tunnels = name == localHost ? [] : topology.tunnels(from: localHost, to: name)
+            let hasTunnels = name != localHost && topology.hosts[name]?.isRemoved != true
+            let tunnels = hasTunnels ? topology.tunnels(from: localHost, to: name) : []
             // A packet may take any of the tunnels, so the smallest MTU counts.
             let mtu = tunnels.map { $0.zone.overlayMTU(underlay: $0.remote.family) }.min()
             hosts.append(

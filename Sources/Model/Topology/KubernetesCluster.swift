@@ -87,7 +87,7 @@ extension KubernetesCluster.Settings: Record {
         ).needs("dedicatedHosts").since(KubernetesCluster.dedicatedHostsFormat),
         Field(
             "restrictLearners", \.restrictsLearners, .flag,
-            "No learner of the Selvage cluster may change more than its own host and the bindings of its own pods"
+            "Same as the top-level `restrictWorkers`, and so affects the whole Selvage cluster"
         ).needs("dedicatedHosts").since(KubernetesCluster.dedicatedHostsFormat),
     ]
 

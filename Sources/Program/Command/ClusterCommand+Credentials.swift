@@ -34,6 +34,12 @@ extension ClusterCommand {
             help:
                 "With --rotate: the number of days that the old CA stays valid. Use 0 if its key may be compromised."
         ) var graceDays = 7
+        @Flag(
+            help:
+                "For a CA from before version 0.7: once a former voter has its key, accept only the certificates that the cluster has recorded."
+        ) var requireRecords = false
+        @Flag(help: "With --require-records: proceed even if older client certificates will stop working.")
+        var force = false
         @Option(
             help:
                 "Same as create: issue a client certificate with this name. Writes NAME.crt, NAME.key and authorities.pem."
@@ -51,6 +57,7 @@ extension ClusterCommand {
         @OptionGroup var client: ClientOptions
 
         func perform() async throws {
+            if requireRecords { return try await requireRecordedCertificates() }
             let issue = try action.name(for: .create) ?? issue
             if let revoke = try action.name(for: .delete) ?? revoke {
                 guard !rotate, issue == nil else {
@@ -84,6 +91,20 @@ extension ClusterCommand {
                     clients.map {
                         [$0.name ?? "-", $0.role ?? "-", $0.serial, $0.expires, $0.issuedBy ?? "-", $0.revoked ?? ""]
                     })
+            }
+        }
+
+        private func requireRecordedCertificates() async throws {
+            guard !rotate, issue == nil, revoke == nil, action.verb == nil else {
+                throw Complaint("--require-records can't be combined with another action", ExitStatus.usage)
+            }
+            try await client.call(
+                "POST", "/v1/cluster/authorities/require-records", query: force ? [("force", "true")] : [])
+            try output.show(["requiresRecords": true]) {
+                print(
+                    "Once a voter is removed or demoted, nodes accept only the certificates that the cluster has recorded."
+                )
+                print("Client certificates from before version 0.7 aren't among them.")
             }
         }
 

@@ -15,8 +15,8 @@ extension ClusterCommand {
                 been replicated to this node are lost.
 
                 If no voter has survived, stop the node with the longest Raft log, and use --cluster on its host. \
-                That node becomes the only member of a new cluster, with a new ID and a new CA. All other nodes \
-                must then be wiped and joined again.
+                That node becomes the only member of a new cluster, with a new ID and a new CA. Then run \
+                selvage cluster join --rejoin on all other hosts.
 
                     selvage cluster recover --lost n2,n3
                     selvage cluster recover --cluster ID

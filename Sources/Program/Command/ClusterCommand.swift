@@ -12,7 +12,7 @@ struct ClusterCommand: AsyncParsableCommand {
         discussion: """
             On the first host:
 
-                selvage cluster init
+                selvage cluster init --encrypt
                 systemctl enable --now selvage
                 selvage cluster token --uses 2
 
@@ -25,6 +25,7 @@ struct ClusterCommand: AsyncParsableCommand {
             """,
         subcommands: [
             Init.self, Token.self, Join.self, List.self, Status.self, Promote.self, Demote.self, Remove.self,
+            Revoke.self,
             Transfer.self, Upgrade.self, SnapshotCommand.self, Recover.self, Renumber.self, Certs.self, Keys.self,
         ])
 
@@ -140,63 +141,11 @@ struct ClusterCommand: AsyncParsableCommand {
         @Flag(help: "Proceed even if some of the remaining voters are unreachable.") var force = false
         @OptionGroup var client: ClientOptions
 
-        func perform() async throws { try await ClusterCommand.setRole(node, "learner", force, client, output) }
-    }
-
-    struct Remove: ReportingCommand {
-        static let configuration = CommandConfiguration(
-            commandName: "remove", abstract: "Permanently remove a node from the cluster and revoke its certificate.",
-            discussion: """
-                Lists the secrets that the node had access to, such as the CA key on a voter, and explains how to \
-                rotate them. selvage cluster status reports an alarm until they are rotated.
-
-                    selvage cluster remove n3
-                """)
-        @OptionGroup var output: OutputOptions
-        @Argument(help: "The node to remove.") var node: String
-        @Flag(help: "Proceed even if the remaining voters can't form a quorum.") var force = false
-        @Flag(name: .shortAndLong, help: "Don't prompt for confirmation.") var yes = false
-        @OptionGroup var client: ClientOptions
-
         func perform() async throws {
-            let bound = try await Objects.list(client, Port.kind, [("host", node), ("stale", "true")])
-            let ports = bound.isEmpty ? "" : " Ports are bound to it."
-            let secrets = try await knownSecrets()
-            try confirm("Remove \(node) permanently?\(ports)", yes)
-            try await client.call(
-                "DELETE", "/v1/cluster/nodes/\(percentEncoded(node))", query: force ? [("force", "true")] : [])
-            if !bound.isEmpty {
-                note(
-                    """
-                    ports stay bound to \(node), in case a node joins under that name: selvage get ports --host \(node)
-                    """
-                )
-            }
-            struct Shown: Encodable {
-                var removed: String
-                var secrets: [SecretAnswer]
-            }
-            try output.show(Shown(removed: node, secrets: secrets)) {
-                print("\(node) was removed; stop its node, and wipe its directory before it joins again")
-                print("hosts of version 0.4 or later drop its tunnel packets from now on")
-                print("they keep sending to it until you run: selvage delete host \(node)")
-                print("secrets that the node had access to:")
-                for secret in secrets { print(lines: "  \(secret.secret)\n      \(secret.remedy)") }
-            }
-        }
-
-        private func knownSecrets() async throws -> [SecretAnswer] {
-            do {
-                return try await client.value("GET", "/v1/cluster/nodes/\(percentEncoded(node))/secrets")
-            } catch let refusal as APIRefusal where refusal.status == 404 {
-                // Nodes before 0.4.0 lack this path. If it is the node that doesn't exist, the removal reports that.
-                return [
-                    SecretAnswer(
-                        "the key of the certificate authority, if it was a voter",
-                        remedy: "selvage cluster certs --rotate --grace-days 0"),
-                    SecretAnswer("all BGP passwords", remedy: "set new ones on the peers and in the manifest"),
-                ]
-            }
+            try await ClusterCommand.setRole(node, "learner", force, client, output)
+            note(
+                "note: a former voter has known the CA's key; if you no longer trust it: selvage cluster certs --rotate"
+            )
         }
     }
 

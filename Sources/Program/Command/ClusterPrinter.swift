@@ -35,7 +35,8 @@ enum ClusterPrinter {
             return
         }
         let upgrade = cluster.upgrade.map { [(name: "upgrade", value: $0)] } ?? []
-        for line in Columns.lines(rows + upgrade, least: 16) { print(line) }
+        let workers = cluster.restrictsWorkers == true ? [(name: "learners", value: "restricted, as workers")] : []
+        for line in Columns.lines(rows + workers + upgrade, least: 16) { print(line) }
         print("")
         output.table(
             ["NODE", "ROLE", "STATUS", "REPLICATION", "CERTIFICATE EXPIRES"],

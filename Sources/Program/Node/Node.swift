@@ -132,7 +132,7 @@ package final class Node: Sendable {
             segments, vxlan, gateway, macs, host, reports.exporter, clocks, examiner, responder, responder.openStack,
             MemberService(
                 replica: replica, identity: identity, certificates: certificates, directory: directory,
-                diskThread: try SerialThread("sel-disk")),
+                diskThread: try SerialThread("sel-disk"), restart: { context.onRestart.closure?() }),
             CertificateService(replica: replica, rpc: rpc, certificates: certificates, clocks: clocks, server: server),
             CARotationController(
                 replica: replica, rpc: rpc, isClockSettled: { clocks.isSettled }, ownReadiness: certificates.readiness),
@@ -166,6 +166,7 @@ package final class Node: Sendable {
             RenumberingController(name: name, replica: replica, rpc: rpc, file: identityFile, runtime: runtime),
             RollbackController(
                 alarms: alarms, unconfirmed: { replica.withState { $0.trials } }, rollBack: responder.takeBack),
+            RosterController(replica: replica, rpc: rpc),
             try SnapshotController(replica: replica, agent: agent, configuration: configuration),
             StalePortController(name: name, replica: replica, hostThread: hostThread),
             StallController(agent: agent, alarms: alarms),
@@ -186,7 +187,7 @@ package final class Node: Sendable {
         for service in services { try service.restore() }
         try context.agent.start()
         for service in services { try service.start() }
-        var router = PeerRouter()
+        var router = PeerRouter(role: context.replica.role)
         for service in services { service.register(in: &router) }
         try await context.replica.answer(router.respond)
         try await context.replica.start()

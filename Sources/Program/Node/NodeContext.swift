@@ -46,6 +46,7 @@ final class NodeContext: Sendable {
         self.configuration = configuration
         try LinkCache.enable()
         hostThread = try SerialThread("sel-host")
+        try configuration.directory.adoptSuccessor()
         identity = try configuration.directory.identity()
         identityFile = try IdentityFile(identity, in: configuration.directory)
         if let unfinished = configuration.directory.unfinished {
@@ -138,6 +139,7 @@ final class NodeContext: Sendable {
             address: identity.peerAddress, program: Founding.version, credentials: try certificates.peerCredentials())
         result.outdatedStart = configuration.outdatedStart
         result.name = identity.name
+        result.roster = identity.roster
         for (text, peer) in identity.peers {
             if let id = UInt64(text, radix: 16), let address = splitAddress(peer) {
                 result.peers[NodeID(id)] = address
@@ -164,13 +166,19 @@ final class NodeContext: Sendable {
             id: identity.id, name: identity.name, role: .voter, peerAddress: identity.peerAddress,
             apiAddress: identity.apiAddress, version: Founding.version, joined: wallSeconds())
         node.certificate = certificates.record
-        operations.append(.putNode(node))
+        operations += [.putNode(node), .recordKeys(node.id, [certificates.keyHash])]
+        if identity.restrictsWorkers == true {
+            var settings = ClusterSettings()
+            settings.restrictsWorkers = true
+            operations.append(.put(TopologyObject(settings)))
+        }
         for certificate in try directory.authorities() {
             operations.append(
                 .putAuthority(
                     AuthorityRecord(
                         fingerprint: hexadecimal(certificate.fingerprint), certificate: try certificate.pem(),
                         state: .active, notAfter: certificate.notAfter)))
+            operations.append(.requireRecords(authority: hexadecimal(certificate.fingerprint)))
         }
         operations.append(.setFormat(Transaction.format))
         return operations

@@ -4,11 +4,12 @@ tunnel: gre
 mtu: 1600
 vxlanPort: 14789
 tenantLimits: { ports: 2000, logLines: 50 }
+restrictWorkers: true
 zones:
   fast: { tunnel: vxlan, mtu: 9000 }
   far: { encrypt: true }
 hosts:
-  h1: { address: 192.0.2.11 }
+  h1: { address: 192.0.2.11, tenants: [acme] }
   h2: { zones: { default: 192.0.2.12, fast: 198.51.100.12 }, rate: 10G }
   h3: { zones: { fast: 198.51.100.13 } }
   h4: { address: 192.0.2.14, rate: 2500M, dnsNames: [h4.example.org] }

@@ -32,6 +32,9 @@ final class SimulatedNode {
     private(set) var life = 0
     var tickLength = World.tick
     var pausedUntil: UInt64 = 0
+    var adoptedRoster: World.Roster?
+    /// The life in which it last adopted the hostile worker's term.
+    var lifeOfForgedTerm: Int?
 
     private var numbers: UInt64 = 0
     /// Whether the last input was a tick.
@@ -59,6 +62,7 @@ final class SimulatedNode {
     func start(_ world: World, seed: UInt64) {
         life += 1
         wasTicked = false
+        adoptedRoster = nil
         pausedUntil = 0
         registers = disk.registers
         applied = disk.applied

@@ -154,7 +154,7 @@ extension World {
             count("removal of a wiped member")
             return leader.step(.change(target.list, number: leader.nextNumber()), self)
         }
-        let others = members.list.map(\.id).filter { $0 != leader.id }
+        let others = members.list.map(\.id).filter { $0 != leader.id && $0 != Self.hostileWorker }
         switch hasRestores || deadDisk != nil || recovery != nil ? 6 : Int.random(in: 0..<7, using: &faultRandom) {
         case 0, 1:
             guard members.list.count < 6 else { return }
@@ -173,7 +173,9 @@ extension World {
             target.set(gone, .learner)
             target.set(id, .voter)
         case 5:
-            guard let learner = members.list.first(where: { $0.role == .learner }) else { return }
+            guard let learner = members.list.first(where: { $0.role == .learner && $0.id != Self.hostileWorker }) else {
+                return
+            }
             target.set(learner.id, .voter)
         default:
             guard let to = others.randomElement(using: &faultRandom) else { return }

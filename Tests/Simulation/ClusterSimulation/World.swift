@@ -33,6 +33,7 @@ package final class World {
         case endOfRestore
         /// The others tell it that its disk is old.
         case tellOfRestore(NodeID, life: Int)
+        case forge
         case endOfFaults
         case check
         case end
@@ -56,6 +57,7 @@ package final class World {
     var diskRandom: SeededRandom
     var faultRandom: SeededRandom
     var clientRandom: SeededRandom
+    var workerRandom: SeededRandom
     let seed: UInt64
     let options: RaftOptions
 
@@ -78,6 +80,8 @@ package final class World {
     /// In one life in five, a disk fails for good instead. Its member keeps running.
     var hasDeadDisk: Bool { seed % 5 == 1 }
     var deadDisk: NodeID?
+    /// One life in five has restricted workers.
+    var hasWorkers: Bool { seed % 5 == 2 }
     /// One life in five has a recovery from a lost majority.
     var hasRecovery: Bool { seed % 5 == 4 }
     var recovery: Recovery?
@@ -107,6 +111,7 @@ package final class World {
         diskRandom = SeededRandom(seed: root.next())
         faultRandom = SeededRandom(seed: root.next())
         clientRandom = SeededRandom(seed: root.next())
+        workerRandom = SeededRandom(seed: ~seed)
         var options = RaftOptions()
         options.electionTicks = 10
         options.heartbeatTicks = 2
@@ -130,7 +135,12 @@ package final class World {
         let count = [1, 2, 3, 3, 3, 4, 5, 5].randomElement(using: &root) ?? 3
         let ids = (1...UInt64(count)).map(NodeID.init)
         nextNodeID = UInt64(count) + 1
-        let first = Entry(term: 1, index: 1, content: .members(Members(voters: ids)))
+        var members = Members(voters: ids)
+        if hasWorkers {
+            members.set(Self.hostileWorker, .learner)
+            schedule(.forge, in: 0)
+        }
+        let first = Entry(term: 1, index: 1, content: .members(members))
         for id in ids {
             let disk = SimulatedDisk(
                 hard: HardState(term: 1), base: SnapshotInfo(position: .zero, members: Members()), entries: [first])
@@ -170,6 +180,7 @@ package final class World {
             guard let node = nodes[id], node.life == life, node.raft != nil else { return }
             schedule(event, in: node.tickLength)
             if node.pausedUntil > now { return }
+            followRoster(node)
             node.step(.tick, self)
         case .deliver(let message):
             guard let node = nodes[message.to], node.raft != nil, !isRefused(message, by: node) else { return }
@@ -204,6 +215,7 @@ package final class World {
         case .operate: operate()
         case .endOfRestore: endRestore()
         case .tellOfRestore(let id, let life): tellOfRestore(id, life: life)
+        case .forge: forge()
         case .endOfFaults: endFaults()
         case .check: checkProgress()
         case .end: isOver = true
@@ -224,6 +236,7 @@ package final class World {
         guard id != wiped else { return }
         if let restore, restore.id == id, restore.isUnderWay { return }
         node.start(self, seed: faultRandom.next())
+        followRoster(node)
         // Clocks run a little fast or slow.
         node.tickLength = World.tick * UInt64.random(in: 900...1100, using: &faultRandom) / 1000
         note("\(id) starts with \(node.disk.entries.count) entries behind \(node.disk.base.position.index)")
@@ -312,10 +325,10 @@ package final class World {
             return invariants.fail("the voters are \(raft.members.voters), not the survivors \(survivors)")
         }
         if raft.commit != raft.last.index { return invariants.fail("the leader's log is not committed") }
-        if raft.inflightBytes != 0, deadDisk.flatMap({ nodes[$0] })?.needsSnapshot != true {
+        if raft.inflightBytes != 0, !hasWorkers, deadDisk.flatMap({ nodes[$0] })?.needsSnapshot != true {
             return invariants.fail("\(raft.inflightBytes) bytes are still under way")
         }
-        for id in raft.members.all where id != wiped {
+        for id in raft.members.all where id != wiped && id != Self.hostileWorker {
             guard let node = nodes[id], let other = node.raft else { return invariants.fail("\(id) does not run") }
             // A snapshot can't be installed without a disk.
             if id == deadDisk, node.needsSnapshot || raft.isSendingSnapshots { continue }

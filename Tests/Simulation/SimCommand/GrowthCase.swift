@@ -14,7 +14,40 @@ struct GrowthCase {
     private let fields: [String]
 
     /// Several samples may give a case of the same name.
-    static func all(in topology: Topology) -> [GrowthCase] {
+    static func all(in topology: Topology) -> [GrowthCase] { declarations(in: topology) + ofFields(in: topology) }
+
+    /// Patterns of declarations are compared with the names of ports, and with those in rules. These are other objects, so the
+    /// fields of one don't give these cases.
+    private static func declarations(in topology: Topology) -> [GrowthCase] {
+        guard let bridge = topology.bridges.values.filter({ !$0.workloads.isEmpty }).min(by: { $0.path < $1.path }),
+            let chain = ObjectKey(Chain.kind, "\(bridge.path.tenant)/naming")
+        else { return [] }
+        func patterns(_ size: Int) -> Objects {
+            let count = min(size, WorkloadSettings.maxPerBridge - 1)
+            var value = TopologyObject(bridge).value(.api)
+            value["workloads"] = .array(
+                ((0..<count).map { "*a\($0)*b*" } + ["w*"]).map { ["name": .string($0), "enabled": true] })
+            return [(bridge.key, value)]
+        }
+        func rules(_ size: Int) -> Objects {
+            let names = (0..<size).map { Value.string("\(bridge.path.name)/w\($0)") }
+            return [(chain, ["rules": [["id": "r", "match": ["inPort": .array(names)], "action": "drop"]]])]
+        }
+        func ports(_ size: Int) -> Objects {
+            (0..<size).map {
+                let port: Value = ["owner": "cni", "host": "h1", "interface": .string("w\($0)"), "keep": .integer(60)]
+                return (.port(PortPath(device: bridge.path, name: "w\($0)")), port)
+            }
+        }
+        return [
+            GrowthCase(
+                name: "declarations:patterns+rules", grow: { size, _ in patterns(size) + rules(size) }, fields: []),
+            GrowthCase(
+                name: "declarations:patterns+ports", grow: { size, _ in patterns(size) + ports(size) }, fields: []),
+        ]
+    }
+
+    private static func ofFields(in topology: Topology) -> [GrowthCase] {
         topology.keys.sorted().flatMap { key -> [GrowthCase] in
             guard let value = topology[key]?.value(.api) else { return [] }
             let paths = value.listPaths

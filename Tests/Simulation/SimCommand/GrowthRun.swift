@@ -52,6 +52,15 @@ struct GrowthRun: ParsableArguments {
             let keys = objects.map(\.key)
             for key in keys { _ = ObjectChange(key: key, before: sample[key], after: topology[key]).lines }
             _ = topology.warnings(of: Set(keys.compactMap(\.tenant))) + topology.shadowedRules(in: keys)
+            _ = topology.unknownNames(besides: sample)
+        }
+        // A viewer may preview any tenant's manifest, and nothing of it is stored or charged.
+        measure("view") {
+            let keys = objects.map(\.key)
+            var plan = Plan(
+                from: sample, to: topology, tenants: Set(keys.compactMap(\.tenant)),
+                others: Set(keys.filter { $0.tenant == nil }))
+            plan.ignoreSecrets(in: sample)
         }
         _ = measure("impact") { Impact(of: objects.map(\.key), from: sample, to: topology, viewer: nil) { _ in [] } }
         let workloads = sample.ports.values.filter { $0.kind == .bridge && $0.addresses.first?.address.family == .ipv4 }

@@ -14,7 +14,7 @@ from pytest import mark
 
 SAMPLES = SYSTEM.parent / "Compatibility/Fixtures/objects.yaml"
 SIZES = 40, 400, 4000
-PHASES = "validate", "compile", "preview", "impact", "simulate", "analyze"
+PHASES = "validate", "compile", "preview", "view", "impact", "simulate", "analyze"
 NEGLIGIBLE_INSTRUCTIONS = 100_000_000
 NEGLIGIBLE_NANOSECONDS = 8_000_000
 CAPS = "prlimit", f"--data={2 << 30}", "--cpu=30"

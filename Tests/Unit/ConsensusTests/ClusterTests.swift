@@ -15,7 +15,10 @@ import Testing
             counts.merge(outcome.counts, uniquingKeysWith: +)
         }
         // Lives in which nothing happens show nothing.
-        for wanted in ["election", "crash", "partition", "snapshot installed", "truncation", "member change", "write"] {
+        for wanted in [
+            "election", "crash", "partition", "snapshot installed", "truncation", "member change", "write",
+            "forged message",
+        ] {
             #expect(counts[wanted, default: 0] > 0, "no \(wanted): \(counts)")
         }
     }

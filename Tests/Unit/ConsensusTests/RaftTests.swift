@@ -310,4 +310,18 @@ private struct Member {
         let isRefused = member.sent.contains { if case .refused = $0.body { true } else { false } }
         #expect(isRefused == !isTaken)
     }
+
+    @Test func `a demoted voter with a higher term causes one election`() {
+        var member = Member(of: 3)
+        member.raft.trustedVoters = []
+        func term(after ahead: Term) -> Term {
+            member.elect()
+            let own = member.raft.status.term
+            member.step(
+                .receive(
+                    Message(from: NodeID(9), to: member.ids[0], term: own + ahead, body: .heartbeatAnswer(round: 0))))
+            return member.raft.status.term - own
+        }
+        #expect([term(after: 1 << 40), term(after: 2), term(after: 2)] == [0, 2, 0])
+    }
 }

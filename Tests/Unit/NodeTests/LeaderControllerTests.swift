@@ -36,7 +36,7 @@ struct LeaderControllerTests {
     }
 
     private func peer(_ register: (inout PeerRouter) -> Void) -> PeerClient {
-        var router = PeerRouter()
+        var router = PeerRouter { _ in .voter }
         register(&router)
         return PeerClient(own: NodeID(1)) { [router] _, number, bytes, _ in
             try await router.respond(to: NodeID(1), number, bytes)

@@ -51,7 +51,7 @@ struct PeerCallTests {
 
     @Test func `a call to all nodes tells an empty reply from none`() async {
         let client = PeerClient(own: NodeID(1)) { node, number, bytes, _ in
-            node == NodeID(3) ? try await PeerRouter().respond(to: node, number, bytes) : []
+            node == NodeID(3) ? try await PeerRouter(role: { _ in .voter }).respond(to: node, number, bytes) : []
         }
         let replies = await client.callAll([1, 2, 3].map { NodeID($0) }, PeerCalls.encryptionObstacle, ("z", 7))
         #expect(replies == [NodeID(2): nil])

@@ -292,7 +292,8 @@ import Wire
         upgrade(to: 15).map { Transaction(time: 2600, operations: $0) }
     }
 
-    /// Pool members that hosts and availability zones prefer, provider addresses, and a BGP session for both families.
+    /// Pool members that hosts and availability zones prefer, provider addresses, a BGP session for both families, workers, and
+    /// the records of credentials.
     private static var commandsOfFormat16: [Transaction] {
         var pool = Pool(path: DevicePath(tenant: "hinted", name: "web"))
         (pool.hostZones, pool.members) = (["n1": "west"], [.blank])
@@ -305,7 +306,18 @@ import Wire
         peer.hasBothFamilies = true
         router.hostBGP?.system = 65_001
         router.hostBGP?.peers = [peer]
-        return (upgrade(to: 16) + [[.put(TopologyObject(pool))], [.put(TopologyObject(router))]]).map {
+        var (settings, host) = (ClusterSettings(), Host(name: "n1"))
+        (settings.restrictsWorkers, host.tenants) = (true, ["hinted"])
+        let issuers = [NodeID(1), NodeID(2)]
+        let trust: [Transaction.Operation] = [
+            .put(TopologyObject(settings)), .put(TopologyObject(host)), .recordKeys(NodeID(1), ["k1", "k2"]),
+            .requireRecords(authority: "aa"), .recordFingerprint(serial: "0a", "f0"),
+            .putToken(JoinToken(id: "t16", secretHash: [7], expires: 9000, role: nil)),
+            .noteIssuers(.token("t16"), issuers), .noteIssuers(.token("t12"), issuers),
+            .noteIssuers(.key("m"), issuers),
+            .noteIssuers(.key("used"), issuers), .noteIssuers(.client(serial: "0a"), issuers),
+        ]
+        return (upgrade(to: 16) + [[.put(TopologyObject(pool))], [.put(TopologyObject(router))], trust]).map {
             Transaction(time: 2700, operations: $0)
         }
     }
@@ -393,7 +405,8 @@ import Wire
         #expect(
             read.changeLog.revisions.map { read.changeLog[$0] } == state.changeLog.revisions.map { state.changeLog[$0] }
         )
-        #expect(read.tenants == state.tenants)
+        #expect(read.tenants == state.tenants && read.tokens == state.tokens && read.clients == state.clients)
+        #expect(read.authorities == state.authorities && read.nodeKeys == state.nodeKeys)
         #expect(read.trials == state.trials && read.keys == state.keys && (version < 8) == read.trials.isEmpty)
     }
 

@@ -35,7 +35,7 @@ struct HostSummary: Codable, Sendable {
 
 extension Questions {
     static let summary = NodeQuestion(
-        "summary", "", on: .status,
+        "summary", "", by: .members, on: .status,
         gather: { (status: try? await $0.replica.status(), daemons: await $0.daemons()) },
         answer: {
             HostSummary(

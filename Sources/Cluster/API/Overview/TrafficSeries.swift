@@ -3,6 +3,7 @@ import Agent
 import Answers
 import Fabric
 import Linux
+import Store
 import Topology
 import Wire
 
@@ -45,7 +46,7 @@ struct TrafficSeries: Codable, Sendable {
 }
 
 extension Questions {
-    static let series = NodeQuestion("series", "", ["of": ""], on: .details) { node, arguments in
+    static let series = NodeQuestion("series", "", ["of": ""], by: .members, on: .details) { node, arguments in
         let parts = (arguments["of"] ?? "").split(separator: "/").map(String.init)
         func isMeant(_ port: PortPath?) -> Bool {
             port.map { [$0.device.tenant, $0.device.name, $0.name].starts(with: parts) } ?? false

@@ -33,6 +33,7 @@ extension ClusterAnswer {
             leaderlessSeconds: status.leaderlessSeconds, droppedFrames: status.counters.dropped,
             refusedConnections: status.counters.refused + status.counters.turnedAway, refusals: status.refusals,
             alarms: status.alarms, nodes: nodes, format: Int(state.format), upgrade: upgrade)
+        restrictsWorkers = state.topology.restrictsWorkers
     }
 }
 

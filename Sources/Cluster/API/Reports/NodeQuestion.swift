@@ -16,33 +16,36 @@ import Wire
 /// follow from these declarations.
 package enum Questions {
     package static let status = NodeQuestion(
-        Reports.status, "Status of a node: datapath, ports, problems.", on: .status,
+        Reports.status, "Status of a node: datapath, ports, problems.", by: .members, on: .status,
         gather: { try? await $0.replica.status() }, answer: { StatusAnswer($0, $1) })
     package static let flows = NodeQuestion(
-        Reports.flows, "The installed flows, with their packets and bytes.", on: .details
+        Reports.flows, "The installed flows, with their packets and bytes.", by: .members, on: .details
     ) { node, _ in FlowAnswer.all(node.agent) }
     package static let datapath = NodeQuestion(
-        Reports.datapath, "Ports, counters, and drop reasons.", on: .details
+        Reports.datapath, "Ports, counters, and drop reasons.", by: .members, on: .details
     ) { node, _ in try DatapathAnswer(node.agent) }
     package static let state = NodeQuestion(
         Reports.state, "A node's tracked connections, up to 1,000.",
-        ["matching": "Only connections whose line contains this text, such as `10.0.0.1` or `acme/web`."], on: .details
+        ["matching": "Only connections whose line contains this text, such as `10.0.0.1` or `acme/web`."], by: .members,
+        on: .details
     ) { StateAnswer($0.agent, matching: $1["matching"]) }
     package static let replication = NodeQuestion(
-        Reports.replication, "Replication of flow state between a node and the others.", on: .status
+        Reports.replication, "Replication of flow state between a node and the others.", by: .members, on: .status
     ) { node, _ in ReplicationAnswer(node) }
     package static let tunnels = NodeQuestion(
-        Reports.tunnels, "Status of the tunnels from a node's host to the other hosts.", on: .status
+        Reports.tunnels, "Status of the tunnels from a node's host to the other hosts.", by: .members, on: .status
     ) { node, _ in TunnelAnswer.all(node) }
     package static let uplinks = NodeQuestion(
-        Reports.uplinks, "Uplinks of a node's host, and their BGP sessions.", on: .status,
+        Reports.uplinks, "Uplinks of a node's host, and their BGP sessions.", by: .members, on: .status,
         gather: { await $0.daemons() }, answer: { UplinkAnswer.all($0.agent, daemons: $1) })
     package static let rules = NodeQuestion(
         Reports.rules, "Packets that matched chain, security group and NAT rules since a node started.",
-        ["matching": "Only rules whose line contains this text, as in `acme/web` or `drop`."], on: .details
+        ["matching": "Only rules whose line contains this text, as in `acme/web` or `drop`."], by: .members,
+        on: .details
     ) { RuleAnswer.all($0.agent, matching: $1["matching"]) }
     package static let roles = NodeQuestion(
-        Reports.roles, "The VIPs, uplinks and other roles of a node's host, and its workloads.", on: .status,
+        Reports.roles, "The VIPs, uplinks and other roles of a node's host, and its workloads.", by: .members,
+        on: .status,
         gather: { try? await $0.replica.status() }, answer: { $0.roles($1) })
     package static let trace = NodeQuestion(
         Reports.trace, "Trace a simulated packet step by step. Nothing is sent.",
@@ -51,7 +54,7 @@ package enum Questions {
                 "The port where the packet arrives, `tenant/device/port`; `outside` for a packet to a host's address.",
             "packet": "The packet, similar to tcpdump's output, or `frame` and its bytes in hexadecimal.",
             "flow": "`false`: don't look for the installed flow. Only operators see it.",
-        ], on: .details
+        ], by: .members, on: .details
     ) {
         let trace = try Tracer(agent: $0.agent, node: $0, findsFlow: $1["flow"] != "false").trace(
             port: $1["port"] ?? "", packet: $1["packet"] ?? "")
@@ -61,7 +64,7 @@ package enum Questions {
     }
     static let metrics = NodeQuestion(
         "metrics", "Node metrics in Prometheus text format: limits and usage, latencies, drops.",
-        on: .metrics, gather: { (status: try? await $0.replica.status(), daemons: await $0.daemons()) },
+        by: .members, on: .metrics, gather: { (status: try? await $0.replica.status(), daemons: await $0.daemons()) },
         answer: { $0.metrics($1.status, daemons: $1.daemons) })
 
     /// Questions whose endpoint is the usual one. ``NodeEndpoints`` adapts those of `trace` and `metrics`.
@@ -70,19 +73,16 @@ package enum Questions {
         roles.viewable,
     ]
 
+    static let all = plain + [trace, metrics, measures, observations, frames, endConnection, summary, series]
+
     /// Answers a question that another node forwarded.
-    ///
-    /// - Parameter isViewer: whether the caller may neither capture packets nor end connections.
-    package static func answer(forwarded bytes: [UInt8], on node: any ReportSource, isViewer: Bool = false) async throws
+    package static func answer(forwarded bytes: [UInt8], by role: PeerRole, on node: any ReportSource) async throws
         -> [UInt8]
     {
         let request = try JSONDecoder().decode([String: [String: String]].self, from: Data(bytes))
-        for question in plain + [trace, metrics, measures, observations, frames, endConnection, summary, series] {
+        for question in all {
             guard let arguments = request[question.name] else { continue }
-            if isViewer, [frames.name, endConnection.name].contains(question.name) {
-                throw StoreRefusal.refused(
-                    "only voters may ask for that", "use a voter instead: selvage cluster list shows them")
-            }
+            try question.peerAccess.check(role)
             return try await question.response(arguments, on: node)
         }
         throw StoreRefusal.refused("this version doesn't support that query", "upgrade the node")
@@ -123,6 +123,8 @@ package protocol ReportSource: Sendable {
 /// A ``NodeQuestion`` without the type of its answer.
 protocol AnyQuestion: Sendable {
     var name: String { get }
+    /// The nodes that may ask it of another.
+    var peerAccess: PeerAccess { get }
     func endpoint(of node: any NodeInterface) -> Endpoint
     func response(_ arguments: [String: String], on node: any ReportSource) async throws -> [UInt8]
 }
@@ -133,6 +135,7 @@ package struct NodeQuestion<Answer: Codable & Sendable>: AnyQuestion {
     private let summary: String
     /// Names and descriptions.
     private let parameters: KeyValuePairs<String, String>
+    let peerAccess: PeerAccess
     private let lane: ReportThreads.Lane
     private var isForViewers = false
     /// Awaits what the answer needs, and returns the rest of the work, which may block.
@@ -141,13 +144,13 @@ package struct NodeQuestion<Answer: Codable & Sendable>: AnyQuestion {
     /// - Parameter answer: runs on the lane's thread.
     init(
         _ report: NodeReport<Answer>, _ summary: String, _ parameters: KeyValuePairs<String, String> = [:],
-        on lane: ReportThreads.Lane,
+        by access: PeerAccess, on lane: ReportThreads.Lane,
         answer: @escaping @Sendable (any ReportSource, _ arguments: [String: String]) throws -> Answer
     ) {
         self.report = report
         self.summary = summary
         self.parameters = parameters
-        self.lane = lane
+        (peerAccess, self.lane) = (access, lane)
         prepare = { node, arguments in { try answer(node, arguments) } }
     }
 
@@ -155,14 +158,14 @@ package struct NodeQuestion<Answer: Codable & Sendable>: AnyQuestion {
     ///   - gather: runs first, in a task, and must not block.
     ///   - answer: runs on the lane's thread.
     init<Facts: Sendable>(
-        _ report: NodeReport<Answer>, _ summary: String, on lane: ReportThreads.Lane,
+        _ report: NodeReport<Answer>, _ summary: String, by access: PeerAccess, on lane: ReportThreads.Lane,
         gather: @escaping @Sendable (any ReportSource) async -> Facts,
         answer: @escaping @Sendable (any ReportSource, Facts) throws -> Answer
     ) {
         self.report = report
         self.summary = summary
         self.parameters = [:]
-        self.lane = lane
+        (peerAccess, self.lane) = (access, lane)
         prepare = { node, _ in
             let facts = await gather(node)
             return { try answer(node, facts) }
@@ -209,6 +212,7 @@ package struct NodeQuestion<Answer: Codable & Sendable>: AnyQuestion {
     /// Answers on this node, or has the node of `host` answer.
     func ask(_ node: any NodeInterface, _ arguments: [String: String] = [:], host: String?) async throws -> Answer {
         if let host, host != node.name {
+            try peerAccess.check(node.replica.role(of: node.replica.id))
             return try read(response: try await node.forward(try request(arguments), to: host))
         }
         return try await answer(arguments, on: node.reports) { $0 }

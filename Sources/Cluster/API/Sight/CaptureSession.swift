@@ -22,7 +22,9 @@ struct FramesAnswer: Codable, Sendable {
 }
 
 extension Questions {
-    static let frames = NodeQuestion("frames", "", ["id": "", "port": "", "received": ""], on: .status) {
+    static let frames = NodeQuestion(
+        "frames", "", ["id": "", "port": "", "received": ""], by: .allButWorkers, on: .status
+    ) {
         node, arguments in
         guard let id = UInt32(arguments["id"] ?? ""), let port = PortPath(arguments["port"] ?? ""),
             let batch = node.agent.captures.collect(
@@ -60,7 +62,7 @@ struct CaptureSession {
 
     /// Returns when the hosts capture.
     init(_ port: PortPath, on node: any NodeInterface, isByOperator: Bool) async throws {
-        try node.replica.refuseIfRestricted(node.replica.id)
+        try Questions.frames.peerAccess.check(node.replica.role(of: node.replica.id))
         id = .random(in: 0..<Mirror.operatorCaptureBit) | (isByOperator ? Mirror.operatorCaptureBit : 0)
         self.node = node
         self.port = port

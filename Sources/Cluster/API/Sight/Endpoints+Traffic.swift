@@ -11,7 +11,9 @@ import Topology
 import Wire
 
 extension Questions {
-    static let endConnection = NodeQuestion("endConnection", "", ["tenant": "", "connection": ""], on: .details) {
+    static let endConnection = NodeQuestion(
+        "endConnection", "", ["tenant": "", "connection": ""], by: .allButWorkers, on: .details
+    ) {
         node, arguments in
         let tuple = try TrafficEndpoints.connection(arguments["connection"] ?? "")
         let tenant = arguments["tenant"] ?? ""

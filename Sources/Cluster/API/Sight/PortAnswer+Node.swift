@@ -6,6 +6,7 @@ import FlowState
 import FlowTables
 import Linux
 import Simulation
+import Store
 import Topology
 import Wire
 
@@ -18,7 +19,8 @@ struct PortOnHost: Codable, Sendable {
 }
 
 extension Questions {
-    static let measures = NodeQuestion("measures", "", ["port": "", "viewer": ""], on: .details) { node, arguments in
+    static let measures = NodeQuestion("measures", "", ["port": "", "viewer": ""], by: .members, on: .details) {
+        node, arguments in
         guard let port = PortPath(arguments["port"] ?? "").flatMap({ node.agent.topology.ports[$0] }) else {
             return PortOnHost(counts: [])
         }

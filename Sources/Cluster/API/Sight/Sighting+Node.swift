@@ -4,13 +4,15 @@ import Answers
 import Fabric
 import Linux
 import Simulation
+import Store
 import Topology
 import Wire
 
 extension Questions {
     static let observations = NodeQuestion(
         "observations", "",
-        ["filter": "", "dropped": "", "checks": "", "seconds": "", "view": "", "tenant": "", "viewer": ""], on: .details
+        ["filter": "", "dropped": "", "checks": "", "seconds": "", "view": "", "tenant": "", "viewer": ""],
+        by: .members, on: .details
     ) { ObserveAnswer($0.agent, $1) }
 }
 

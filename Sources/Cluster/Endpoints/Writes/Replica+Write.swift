@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Consensus
 import Machines
 import Store
 import Topology
@@ -88,7 +89,8 @@ extension Replica {
             }
             var rejected: (operations: [Transaction.Operation], refusal: WriteRefusal)?
             for attempt in 0..<Replica.attempts {
-                let change = try PlannedChange(from: stateWithLeases, plan)
+                let change = try PlannedChange(from: stateWithLeases, on: id, plan)
+                if let problem = change.workerProblem { return .refused(.rejected(.refused, [problem])) }
                 if let rejected, rejected.operations == change.operations { return .refused(rejected.refusal) }
                 try await review()
                 if !change.demands.isEmpty, case let problems = await vet(change.demands), !problems.isEmpty {
@@ -138,8 +140,10 @@ private struct PlannedChange<Result> {
     /// The revision of the topology that it was planned from.
     let revision: UInt64
     let isSubmitted: Bool
+    /// Why the leader would refuse the change from this node. Its refusal names no reason.
+    let workerProblem: Problem?
 
-    init(from state: ClusterState, _ plan: (inout Draft) throws -> Result) throws {
+    init(from state: ClusterState, on node: NodeID, _ plan: (inout Draft) throws -> Result) throws {
         var draft = Draft(state)
         result = try plan(&draft)
         draft.separateIdentities()
@@ -150,6 +154,10 @@ private struct PlannedChange<Result> {
             bindings: draft.newBindings, encryption: draft.newEncryption, hostBridges: draft.newHostBridges)
         revision = state.topology.revision
         isSubmitted = !draft.isDryRun && !(operations.isEmpty && conditions.isEmpty)
+        // Only the leader knows which other nodes are down.
+        workerProblem =
+            isSubmitted && state.isWorker(node)
+            ? state.problem(of: operations, byWorker: node, isRunning: { _ in false }) : nil
     }
 }
 

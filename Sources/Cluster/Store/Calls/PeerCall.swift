@@ -4,15 +4,18 @@ import Wire
 /// A remote procedure call between nodes. Its number and codecs are the wire protocol, so they never change.
 package struct PeerCall<Request: Sendable, Response: Sendable>: Sendable {
     package let number: UInt8
+    package let access: PeerAccess
     package let request: PeerCodec<Request>
     package let response: PeerCodec<Response>
     /// The default; a caller may pass another.
     let timeout: Duration
 
     package init(
-        _ number: UInt8, _ request: PeerCodec<Request>, _ response: PeerCodec<Response>, timeout: Duration = .seconds(3)
+        _ number: UInt8, by access: PeerAccess, _ request: PeerCodec<Request>, _ response: PeerCodec<Response>,
+        timeout: Duration = .seconds(3)
     ) {
         self.number = number
+        self.access = access
         self.request = request
         self.response = response
         self.timeout = timeout

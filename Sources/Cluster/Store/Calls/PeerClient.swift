@@ -8,15 +8,19 @@ package struct PeerClient: Sendable {
     package typealias Send = @Sendable (NodeID, _ number: UInt8, [UInt8], _ timeout: Duration) async throws -> [UInt8]
 
     private let own: NodeID
+    private let ownRole: @Sendable () -> PeerRole
     private let send: Send
 
-    package init(own: NodeID, send: @escaping Send) {
+    package init(own: NodeID, ownRole: @escaping @Sendable () -> PeerRole = { .voter }, send: @escaping Send) {
         self.own = own
+        self.ownRole = ownRole
         self.send = send
     }
 
     package init(_ replica: Replica) {
-        self.init(own: replica.id) { try await replica.request($0, method: $1, $2, timeout: TimeAmount($3)) }
+        self.init(
+            own: replica.id, ownRole: { replica.role(of: replica.id) },
+            send: { try await replica.request($0, method: $1, $2, timeout: TimeAmount($3)) })
     }
 
     /// - Throws: ``StoreRefusal/remote(_:_:)`` if the node replies with an error, as an older version does to a call that it
@@ -24,6 +28,8 @@ package struct PeerClient: Sendable {
     package func call<Request, Response>(
         _ node: NodeID, _ call: PeerCall<Request, Response>, _ request: Request, timeout: Duration? = nil
     ) async throws -> Response {
+        // The other node checks this too, but its refusal couldn't be told from that of an older version.
+        if call.access != .members { try call.access.check(ownRole()) }
         let reply = try await send(node, call.number, call.request.encode(request), timeout ?? call.timeout)
         do { return try call.response.decode(reply) } catch {
             DroppedErrors.note("a peer's reply is ignored", error)

@@ -5,15 +5,18 @@ import Consensus
 package struct PeerRouter: Sendable {
     private var handlers: [UInt8: @Sendable (NodeID, [UInt8]) async throws -> [UInt8]] = [:]
 
-    package init() {}
+    private let role: @Sendable (NodeID) -> PeerRole
+
+    package init(role: @escaping @Sendable (NodeID) -> PeerRole) { self.role = role }
 
     package mutating func handle<Request, Response>(
         _ call: PeerCall<Request, Response>,
         _ handler: @escaping @Sendable (Request, _ caller: NodeID) async throws -> Response
     ) {
         precondition(handlers[call.number] == nil && call.number != MemberCheck.method, "call \(call.number) is taken")
-        handlers[call.number] = { node, bytes in
-            try call.response.encode(await handler(call.request.decode(bytes), node))
+        handlers[call.number] = { [role] node, bytes in
+            try call.access.check(role(node))
+            return try call.response.encode(await handler(call.request.decode(bytes), node))
         }
     }
 

@@ -61,10 +61,3 @@ extension Replica {
         .get()
     }
 }
-
-extension Replica {
-    /// Guards a peer's request that changes something. See ``ClusterState/isRestricted(_:)``.
-    package func refuseIfRestricted(_ node: NodeID) throws {
-        if withState({ $0.isRestricted(node) }) { throw Replica.refusal(.forbidden) }
-    }
-}

@@ -115,13 +115,11 @@ extension Replica {
                 transport.warn("rejected a change that only voters may make", about: node)
                 return transport.send(.refusal(number: number, .forbidden), to: node, .urgent)
             }
-            if !voters.contains(node),
-                let refusal = withState({
-                    $0.isRestricted(node) ? $0.refusal(ofRestricted: transaction, by: node) : nil
-                })
-            {
+            if !voters.contains(node), withState({ $0.isWorker(node) }) {
+                let (vetted, refusal) = vet(transaction, byWorker: node, state)
+                guard let refusal else { return enqueue(vetted, .remote(node, number)) }
                 if refusal == .forbidden {
-                    transport.warn("rejected a change beyond the node's own host and pods", about: node)
+                    transport.warn("rejected a change beyond the worker's own host and workloads", about: node)
                 }
                 return transport.send(.refusal(number: number, refusal), to: node, .urgent)
             }

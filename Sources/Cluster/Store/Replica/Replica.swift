@@ -37,6 +37,8 @@ package final class Replica: @unchecked Sendable {  // mutable state is confined
         package var options = RaftOptions()
         /// The refusal that made the node start again, if it did.
         package var outdatedStart: OutdatedStart?
+        /// The cluster's roster when this node joined.
+        package var roster: Roster?
 
         package init(
             directory: String, identity: PeerIdentity, listen: (host: String, port: Int), address: String,
@@ -86,7 +88,8 @@ package final class Replica: @unchecked Sendable {  // mutable state is confined
     private var haltRemedy: String?
     var watch = WatchState()
     var leaderSeen = NIODeadline.now()
-    private var learnerGuard = LearnerGuard()
+    /// A roster that is newer than the state.
+    var adoptedRoster: Roster?
     var isBootstrapping = false
     var clock = TickClock(now: .now())
     var timer: Scheduled<Void>?
@@ -107,7 +110,10 @@ package final class Replica: @unchecked Sendable {  // mutable state is confined
     package let reattachments: ReattachmentFile
     let leaseDirectory = Mutex(LeaseDirectory())
     package var timeOfDay: ClusterClock { transport.clock }
-    let serials = Mutex(Serials())
+    let serials: Mutex<Serials>
+    let currentRoster = Mutex(Roster())
+    /// See ``takeClaimants()``.
+    let claimants = Mutex<Set<NodeID>>([])
     let inbox = Mutex(Inbox())
     /// Whether ``readable`` may have barriers, so that the loop must learn of applied entries.
     let hasReaders = Atomic(false)
@@ -133,6 +139,8 @@ package final class Replica: @unchecked Sendable {  // mutable state is confined
         self.configuration = configuration
         self.log = log
         alarms = AlarmBoard()
+        serials = Mutex(Serials(of: configuration.identity.node))
+        adoptedRoster = configuration.roster
         reattachments = ReattachmentFile(directory: configuration.directory, host: configuration.name)
         var files = try StoredFiles(
             directory: configuration.directory, owner: configuration.identity, after: configuration.outdatedStart)
@@ -175,10 +183,9 @@ package final class Replica: @unchecked Sendable {  // mutable state is confined
                 failed: { [self] reason, remedy in halt(reason, remedy: remedy) }))
         stateApplier.flushLater()
         transport.onMessage = { [unowned self] message in
-            let isAdmitted = learnerGuard.admits(message, at: raft.status, leaderSeen: leaderSeen, now: .now()) {
-                node in withState { $0.isRestricted(node) }
+            if !message.body.isOfFollower, raft.isWorker(message.from) {
+                claimants.withLock { _ = $0.insert(message.from) }
             }
-            guard isAdmitted else { return }
             step(.receive(message))
             proposeAfterRound()
         }
@@ -186,7 +193,9 @@ package final class Replica: @unchecked Sendable {  // mutable state is confined
             enqueue(remote: bytes, node, number)
             if roundSize.wanted > 0 { proposeAfterRound() }
         }
-        transport.onRefusal = { [unowned self] number, refusal in refused([.local(number)], refusal) }
+        transport.onRefusal = { [unowned self] node, number, refusal in
+            if !raft.isWorker(node) { refused([.local(number)], refusal) }
+        }
         transport.onLost = { [unowned self] node in step(.lost(node)) }
         transport.onConnected = { [unowned self] _ in retrySubmissions() }
         transport.onCheck = { [unowned self] node, bytes in answerCheck(of: node, bytes) }
@@ -417,6 +426,7 @@ package final class Replica: @unchecked Sendable {  // mutable state is confined
             addresses: addresses, detours: around, down: down, names: names,
             removed: Set(state.removed.keys).subtracting(raft.members.all),
             epochs: state.nodes.mapValues(\.epoch))
+        followRoster(of: state)
     }
 }
 

@@ -16,13 +16,13 @@ package struct Applied: Sendable {
     var rows: [RowKey] = []
     /// The client whose session made room for a new one.
     var droppedSession: UInt64?
-    /// Whether nodes, tokens, authorities, keys or members changed.
+    /// Whether nodes, tokens, authorities, keys, members or the restriction of workers changed.
     package var changesCluster = false
     /// Whether a key or certificate may have lost its rights.
     var changesRights: Bool {
         rows.contains {
             switch $0 {
-            case .key, .client, .authority, .removed: true
+            case .key, .client, .authority, .removed, .knownSecrets: true
             default: false
             }
         }
@@ -88,7 +88,9 @@ extension ClusterState {
         }
         applied.droppedSession = sessions.note(outcome, of: transaction.session, at: index, &sum)
         applied.outcome = outcome
-        applied.changesCluster = change.changesCluster
+        applied.changesCluster =
+            change.changesCluster
+            || applied.objects.contains { $0.key.kind == ClusterSettings.kind || $0.key.kind == KubernetesCluster.kind }
     }
 
     /// The undo record of a transaction.
@@ -117,6 +119,7 @@ extension ClusterState {
             var format: UInt8
             var clients: [String: ClientRecord]
             var knownSecrets: [NodeID: KnownSecrets]
+            var nodeKeys: [NodeID: [String]]
             var trials: [UInt64: Trial]
         }
     }
@@ -130,7 +133,7 @@ extension ClusterState {
                 : Change.Small(
                     cluster: cluster, nodes: nodes, removed: removed, tokens: tokens, authorities: authorities,
                     keys: keys, leases: leases, stateKeys: stateKeys, format: format, clients: clients,
-                    knownSecrets: knownSecrets, trials: trials))
+                    knownSecrets: knownSecrets, nodeKeys: nodeKeys, trials: trials))
     }
 
     /// Sets an object and records its old value.
@@ -165,6 +168,7 @@ extension ClusterState {
         format = small.format
         clients = small.clients
         knownSecrets = small.knownSecrets
+        nodeKeys = small.nodeKeys
         trials = small.trials
     }
 

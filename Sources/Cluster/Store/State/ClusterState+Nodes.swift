@@ -51,7 +51,8 @@ extension ClusterState {
             guard tokens[id] != nil else { return noSuch("token", id) }
             touch(.token(id), &change)
             tokens[id] = nil
-        case .putAuthority(let authority):
+        case .putAuthority(var authority):
+            authority.requiresRecords = authorities[authority.fingerprint]?.requiresRecords ?? false
             // Only one authority signs at a time.
             if authority.state == .active {
                 for other in authorities.values where other.state == .active {
@@ -114,6 +115,15 @@ extension ClusterState {
         case .useKey(let name):
             touch(.key(name), &change)
             keys[name]?.lastUsed = time
+        case .recordKeys(let node, let hashes): return recordKeys(hashes, of: node, &change)
+        case .recordFingerprint(let serial, let fingerprint):
+            touch(.client(serial), &change)
+            clients[serial]?.fingerprint = fingerprint
+        case .requireRecords(let fingerprint):
+            guard authorities[fingerprint] != nil else { return noSuch("CA", fingerprint) }
+            touch(.authority(fingerprint), &change)
+            authorities[fingerprint]?.requiresRecords = true
+        case .noteIssuers(let credential, let issuers): return noteIssuers(issuers, of: credential, &change)
         case .beginTrial(let trial): return begin(trial, &change)
         case .endTrial(let revision): return endTrial(revision, &change)
         case .undoes: change.isUndo = true
@@ -247,8 +257,9 @@ extension ClusterState {
         touch(.removed(id), &change)
         nodes[id] = nil
         removed[id] = RemovedNode(id: id, name: node.name, at: time)
-        // The removed host knows its token, and could join again under a new ID.
-        for token in tokens.values where token.usedBy.contains(id) && !token.isExhausted {
+        // The removed host knows the token that it used and those that it made, and could join again under a new ID.
+        for token in tokens.values where (token.usedBy.contains(id) || token.issuers.first == id) && !token.isExhausted
+        {
             touch(.token(token.id), &change)
             tokens[token.id] = nil
         }

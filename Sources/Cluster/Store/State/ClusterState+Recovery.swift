@@ -26,10 +26,12 @@ extension ClusterState {
     /// certificates, which end with their authority.
     ///
     /// - Parameters:
+    ///   - keyHash: the SHA-256 of the node's public key.
     ///   - host: the node's host with its current addresses.
     ///   - position: the start of the new cluster's log; not before this state's position.
     package func refounded(
-        as record: ClusterRecord, node: NodeRecord, authority: AuthorityRecord, host: Host, at position: LogPosition
+        as record: ClusterRecord, node: NodeRecord, keyHash: String = "", authority: AuthorityRecord, host: Host,
+        at position: LogPosition
     ) -> ClusterState {
         var state = ClusterState()
         state.applied = position
@@ -56,6 +58,10 @@ extension ClusterState {
         state.trials = trials
         state.nodes = [node.id: node]
         state.authorities = [authority.fingerprint: authority]
+        if format >= ClusterSettings.format {
+            state.authorities[authority.fingerprint]?.requiresRecords = true
+            state.nodeKeys = [node.id: [keyHash]]
+        }
         state.removed = removed
         state.knownSecrets = knownSecrets
         for other in nodes.values where other.id != node.id {

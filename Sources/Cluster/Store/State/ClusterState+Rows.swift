@@ -20,6 +20,7 @@ enum RowKey: Hashable, Sendable {
     case stateKey(UInt8)
     case client(String)
     case knownSecrets(NodeID)
+    case nodeKeys(NodeID)
     case change(UInt64)
     case trial(UInt64)
     /// A stored answer to a client.
@@ -53,6 +54,7 @@ enum RowKey: Hashable, Sendable {
         case .knownSecrets: 14
         case .change: 15
         case .trial: 16
+        case .nodeKeys: 17
         }
     }
 
@@ -61,7 +63,7 @@ enum RowKey: Hashable, Sendable {
         switch self {
         case .meta, .counters, .cluster: ""
         case .object(let key): key.description
-        case .node(let id), .removed(let id), .knownSecrets(let id): id.description
+        case .node(let id), .removed(let id), .knownSecrets(let id), .nodeKeys(let id): id.description
         case .session(let client): String(client, radix: 16)
         case .change(let revision), .trial(let revision): String(revision)
         case .stateKey(let number): String(number)
@@ -78,7 +80,7 @@ enum RowKey: Hashable, Sendable {
         case .object(let key):
             hasher.add(UInt64(key.kind.code))
             for index in 0..<key.kind.naming.rawValue { hasher.add(key.part(index)) }
-        case .node(let id), .removed(let id), .knownSecrets(let id): hasher.add(id.value)
+        case .node(let id), .removed(let id), .knownSecrets(let id), .nodeKeys(let id): hasher.add(id.value)
         case .session(let number), .change(let number), .trial(let number): hasher.add(number)
         case .stateKey(let number): hasher.add(UInt64(number))
         case .answer(let client, let serial):
@@ -92,6 +94,8 @@ enum RowKey: Hashable, Sendable {
 
 extension ClusterState {
     static let rowFormat: UInt8 = 1
+    /// Stands for no ``AccessKey/lastUsed``.
+    private static let neverUsed = Int64.min
 
     /// The bytes of a row; `nil` when there is none.
     func row(_ key: RowKey) -> [UInt8]? {
@@ -125,14 +129,22 @@ extension ClusterState {
         case .token(let id):
             guard let token = tokens[id] else { return nil }
             out.token(token)
+            if !token.issuers.isEmpty {
+                if !token.isReusable { out.number(token.uses) }
+                out.nodeIDs(token.issuers)
+            }
         case .authority(let fingerprint):
             guard let authority = authorities[fingerprint] else { return nil }
             out.authority(authority)
+            if authority.requiresRecords { out.flag(true) }
         case .key(let name):
             guard let key = keys[name] else { return nil }
             out.key(key)
-            if key.createdBy != nil || key.lastUsed != nil { out.text(key.createdBy ?? "") }
-            if let time = key.lastUsed { out.number(UInt64(bitPattern: time)) }
+            // Each later format has appended a field. A row ends with the last one that is set.
+            let fields = !key.issuers.isEmpty ? 3 : key.lastUsed != nil ? 2 : key.createdBy != nil ? 1 : 0
+            if fields >= 1 { out.text(key.createdBy ?? "") }
+            if fields >= 2 { out.number(UInt64(bitPattern: key.lastUsed ?? Self.neverUsed)) }
+            if fields >= 3 { out.nodeIDs(key.issuers) }
         case .change(let revision):
             guard let record = changeLog[revision] else { return nil }
             record.encode(&out)
@@ -143,6 +155,14 @@ extension ClusterState {
         case .client(let serial):
             guard let client = clients[serial] else { return nil }
             out.client(client)
+            if !client.fingerprint.isEmpty || !client.issuers.isEmpty {
+                out.text(client.fingerprint)
+                out.nodeIDs(client.issuers)
+            }
+        case .nodeKeys(let id):
+            guard let hashes = nodeKeys[id] else { return nil }
+            out.number(id.value)
+            out.list(hashes) { $0.text($1) }
         case .knownSecrets(let id):
             guard let known = knownSecrets[id] else { return nil }
             out.knownSecrets(known)
@@ -208,6 +228,7 @@ extension ClusterState {
         keys += stateKeys.keys.sorted().map(RowKey.stateKey)
         keys += clients.keys.sorted().map(RowKey.client)
         keys += knownSecrets.keys.sorted().map(RowKey.knownSecrets)
+        keys += nodeKeys.keys.sorted().map(RowKey.nodeKeys)
         keys += changeLog.revisions.map(RowKey.change)
         keys += trials.keys.sorted().map(RowKey.trial)
         return keys
@@ -262,17 +283,20 @@ extension ClusterState {
             key = .removed(node.id)
         case 6:
             var token = try reader.token()
-            if !reader.isAtEnd { try reader.uses(of: &token) }
+            if !reader.isAtEnd { try reader.uses(of: &token, mayBeSingle: true) }
+            if !reader.isAtEnd { token.issuers = try reader.nodeIDs() }
             tokens[token.id] = token
             key = .token(token.id)
         case 7:
-            let authority = try reader.authority()
+            var authority = try reader.authority()
+            if !reader.isAtEnd { authority.requiresRecords = try reader.flag() }
             authorities[authority.fingerprint] = authority
             key = .authority(authority.fingerprint)
         case 8:
             var access = try reader.key()
             access.createdBy = reader.isAtEnd ? nil : try reader.caller()
-            access.lastUsed = reader.isAtEnd ? nil : try reader.time()
+            if !reader.isAtEnd, case let time = try reader.time(), time != Self.neverUsed { access.lastUsed = time }
+            if !reader.isAtEnd { access.issuers = try reader.nodeIDs() }
             keys[access.name] = access
             key = .key(access.name)
         case 9:
@@ -289,7 +313,8 @@ extension ClusterState {
             stateKeys[secret.number] = secret
             key = .stateKey(secret.number)
         case 13:
-            let client = try reader.client()
+            var client = try reader.client()
+            if !reader.isAtEnd { (client.fingerprint, client.issuers) = (try reader.text(), try reader.nodeIDs()) }
             clients[client.serial] = client
             key = .client(client.serial)
         case 14:
@@ -304,6 +329,10 @@ extension ClusterState {
             let revision = try reader.longCount()
             trials[revision] = try Trial(from: &reader)
             key = .trial(revision)
+        case 17:
+            let node = NodeID(try reader.number())
+            nodeKeys[node] = try reader.keyHashes()
+            key = .nodeKeys(node)
         default: throw MalformedBytes("a row of kind \(code), which a later version wrote")
         }
         try reader.finish()

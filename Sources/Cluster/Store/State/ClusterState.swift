@@ -36,6 +36,8 @@ package struct ClusterState: Sendable {
     package internal(set) var clients: [String: ClientRecord] = [:]
     /// Secrets of demoted and removed nodes. Nodes that were removed before command format 5 have no entry.
     package internal(set) var knownSecrets: [NodeID: KnownSecrets] = [:]
+    /// SHA-256 of each node's public keys in hexadecimal, from command format 16 on. Removed nodes keep their entries.
+    package internal(set) var nodeKeys: [NodeID: [String]] = [:]
     /// Leased blocks by pool.
     package internal(set) var leases: [String: [BlockLease]] = [:]
     package internal(set) var changeLog = ChangeLog()
@@ -104,6 +106,9 @@ package struct ClusterState: Sendable {
 
     /// The authority that signs new certificates.
     package var activeAuthority: AuthorityRecord? { authorities.values.first { $0.state == .active } }
+
+    /// The hosts whose node was removed, and that haven't joined again.
+    package var removedHosts: Set<String> { Set(removed.values.map(\.name)).subtracting(nodes.values.map(\.name)) }
 
     package func node(named name: String) -> NodeRecord? { nodes.values.first { $0.name == name } }
 }

@@ -18,6 +18,10 @@ package struct ClientRecord: Sendable, Equatable {
     package internal(set) var issued: Act?
     /// The cluster sets it.
     package internal(set) var revoked: Act?
+    /// SHA-256 of the certificate in hexadecimal. Empty before command format 16.
+    package internal(set) var fingerprint = ""
+    /// See ``Transaction/Operation/noteIssuers(_:_:)``.
+    package internal(set) var issuers: [NodeID] = []
 
     /// The time and caller of a command.
     package struct Act: Sendable, Equatable {
@@ -41,6 +45,13 @@ package struct ClientRecord: Sendable, Equatable {
         guard (1...40).contains(digits.count), digits.allSatisfy({ $0.isASCII && $0.isHexDigit }) else { return nil }
         return (digits.count % 2 == 0 ? "" : "0") + digits
     }
+}
+
+/// Identifies a join token, an API key or a client certificate.
+package enum CredentialName: Sendable, Equatable {
+    case token(String)
+    case key(String)
+    case client(serial: String)
 }
 
 /// The secrets that a node knew when it was demoted or removed. Command format 5.
@@ -76,6 +87,19 @@ extension ByteWriter {
         text(act.caller ?? "")
     }
 
+    mutating func credential(_ credential: CredentialName) {
+        let (kind, name): (UInt8, String) =
+            switch credential {
+            case .token(let id): (1, id)
+            case .key(let name): (2, name)
+            case .client(let serial): (3, serial)
+            }
+        number(kind)
+        text(name)
+    }
+
+    mutating func nodeIDs(_ nodes: [NodeID]) { list(nodes) { $0.number($1.value) } }
+
     mutating func knownSecrets(_ known: KnownSecrets) {
         number(known.node.value)
         list(known.authorities) { $0.text($1) }
@@ -95,6 +119,27 @@ extension ByteReader {
     private mutating func act() throws(MalformedBytes) -> ClientRecord.Act? {
         guard try flag() else { return nil }
         return ClientRecord.Act(time: try time(), caller: try caller())
+    }
+
+    mutating func credential() throws(MalformedBytes) -> CredentialName {
+        switch try number(UInt8.self) {
+        case 1: return .token(try text())
+        case 2: return .key(try text())
+        case 3: return .client(serial: try text())
+        default: throw MalformedBytes("a kind of credential that a later version wrote")
+        }
+    }
+
+    mutating func nodeIDs() throws(MalformedBytes) -> [NodeID] {
+        try list { reader throws(MalformedBytes) in NodeID(try reader.number()) }
+    }
+
+    mutating func keyHashes() throws(MalformedBytes) -> [String] {
+        let hashes = try list { reader throws(MalformedBytes) in try reader.text() }
+        guard hashes.count <= ClusterState.keysPerNode, hashes.allSatisfy({ $0.utf8.count <= 64 }) else {
+            throw MalformedBytes("too many or too long hashes of keys")
+        }
+        return hashes
     }
 
     mutating func knownSecrets() throws(MalformedBytes) -> KnownSecrets {

@@ -117,8 +117,11 @@ extension ByteReader {
     }
 
     /// Reads the fields that only a reusable token has. They follow the others.
-    mutating func uses(of token: inout JoinToken) throws(MalformedBytes) {
+    ///
+    /// - Parameter mayBeSingle: whether a count of 1 may stand in their place, as in a row with further fields.
+    mutating func uses(of token: inout JoinToken, mayBeSingle: Bool = false) throws(MalformedBytes) {
         token.uses = try number()
+        if mayBeSingle, token.uses == 1 { return }
         token.usedBy += try list { reader throws(MalformedBytes) in NodeID(try reader.number()) }
         guard token.isReusable, !token.usedBy.contains(NodeID(0)) else {
             throw MalformedBytes("an invalid reusable token")

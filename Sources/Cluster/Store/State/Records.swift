@@ -105,6 +105,8 @@ package struct JoinToken: Sendable, Equatable {
     package var uses: UInt16
     /// The nodes that have joined, in order.
     package var usedBy: [NodeID] = []
+    /// See ``Transaction/Operation/noteIssuers(_:_:)``.
+    package internal(set) var issuers: [NodeID] = []
 
     package static let maxUses: UInt16 = 1000
 
@@ -147,6 +149,8 @@ package struct AuthorityRecord: Sendable, Equatable {
     package var state: State
     /// Expiry, in seconds since the Unix epoch. Earlier than the certificate's own if a rotation is set for that time.
     package var notAfter: Int64
+    /// See ``Transaction/Operation/requireRecords(authority:)``.
+    package internal(set) var requiresRecords = false
 
     package init(fingerprint: String, certificate: String, state: State, notAfter: Int64) {
         self.fingerprint = fingerprint
@@ -207,6 +211,8 @@ package struct AccessKey: Sendable, Equatable {
     package internal(set) var createdBy: String?
     /// A recent use, seconds since the Unix epoch. Nodes note one in ten minutes.
     package internal(set) var lastUsed: Int64?
+    /// See ``Transaction/Operation/noteIssuers(_:_:)``.
+    package internal(set) var issuers: [NodeID] = []
 
     package init(name: String, role: AccessRole, secretHash: [UInt8], created: Int64, expires: Int64) {
         self.name = name

@@ -57,8 +57,12 @@ final class InboundPeer: ChannelInboundHandler {
             return end(context, "it didn't identify itself")
         }
         self.hello = hello
-        guard let validity, transport.accepts(validity, of: identity.node) else {
-            return welcome(refusal: CertificateValidity.outdated)
+        guard let validity else { return welcome(refusal: CertificateValidity.outdated) }
+        // A removed node must learn that it was removed.
+        if !transport.removed.contains(identity.node),
+            let refusal = transport.refusal(of: validity, from: identity.node)
+        {
+            return welcome(refusal: refusal)
         }
         transport.listener.admit(hello, identity, source: source) { [self] refusal in welcome(refusal: refusal) }
     }

@@ -37,6 +37,10 @@ package struct CertificateValidity: Sendable, Equatable {
     package var authority: String
     /// Expiry, in seconds since the Unix epoch.
     package var notAfter: Int64
+    /// SHA-256 of the certificate, in hexadecimal.
+    package var fingerprint = ""
+    /// See ``Certificate/keyHash``.
+    package var keyHash = ""
 
     package init(serial: String, authority: String, notAfter: Int64) {
         self.serial = serial
@@ -48,7 +52,13 @@ package struct CertificateValidity: Sendable, Equatable {
         self.init(
             serial: certificate.serial, authority: authority.map { hexadecimal($0.fingerprint) } ?? "",
             notAfter: certificate.notAfter)
+        (fingerprint, keyHash) = (hexadecimal(certificate.fingerprint), certificate.keyHash)
     }
+
+    /// The reason for refusing a certificate that a former voter may have made.
+    static let unrecorded =
+        "the cluster has no record of this certificate's key, and a former voter can sign with its CA: "
+        + "unless the node has only just joined, remove it and let it join again"
 
     /// The reason for refusing a certificate that is outdated.
     static let outdated =
@@ -67,6 +77,18 @@ package struct CertificateValidity: Sendable, Equatable {
         return notAfter < now && record.authority == authority && record.notAfter > notAfter
     }
 }
+
+extension Certificate {
+    /// SHA-256 of the public key in PEM form, in hexadecimal.
+    package var keyHash: String { (try? publicKeyPEM()).map(hashOfPublicKey) ?? "" }
+}
+
+extension PrivateKey {
+    /// The ``Certificate/keyHash`` of its certificates.
+    package var keyHash: String { (try? publicKeyPEM()).map(hashOfPublicKey) ?? "" }
+}
+
+private func hashOfPublicKey(_ pem: String) -> String { hexadecimal(Cryptography.sha256(Array(pem.utf8))) }
 
 /// The TLS contexts of a node. They are replaced when certificates change.
 package struct PeerCredentials: Sendable {

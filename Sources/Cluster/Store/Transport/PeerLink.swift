@@ -228,14 +228,16 @@ final class PeerLink {
         }
     }
 
-    fileprivate func accepts(_ certificate: CertificateValidity) -> Bool { transport.accepts(certificate, of: id) }
+    fileprivate func refusal(of certificate: CertificateValidity) -> String? {
+        transport.refusal(of: certificate, from: id)
+    }
 
     /// Closes the lanes whose certificates a handshake would refuse by now. They reopen when there is something to
     /// send.
     func closeOutdated() {
         for index in lanes.indices where lanes[index].isReady {
-            guard let validity = lanes[index].validity, !accepts(validity) else { continue }
-            fail(index, lanes[index].generation, LinkFailure("the certificate of this connection has expired"))
+            guard let validity = lanes[index].validity, refusal(of: validity) != nil else { continue }
+            fail(index, lanes[index].generation, LinkFailure("the certificate of this connection is no longer valid"))
             retryNow()
         }
     }
@@ -288,8 +290,8 @@ private final class LinkHandler: ChannelInboundHandler {
             return context.close(promise: nil)
         }
         validity = event.peer.map { CertificateValidity($0, signedBy: event.authority) }
-        guard let validity, link.accepts(validity) else {
-            failure = LinkFailure(CertificateValidity.outdated)
+        if let refusal = validity.map(link.refusal) ?? CertificateValidity.outdated {
+            failure = LinkFailure(refusal)
             return context.close(promise: nil)
         }
         var buffer = context.channel.allocator.buffer(capacity: 256)

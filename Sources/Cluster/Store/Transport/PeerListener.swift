@@ -190,7 +190,7 @@ final class PeerListener: @unchecked Sendable {  // mutable state is confined to
     func closeOutdated() {
         for peer in inbound.values {
             guard let validity = peer.validity, let node = peer.hello?.from else { continue }
-            if transport.accepts(validity, of: node) { continue }
+            if transport.refusal(of: validity, from: node) == nil { continue }
             // A member has a newer certificate, and connects again.
             peer.supersede()
         }

@@ -6,6 +6,7 @@ import NIOCore
 import NIOPosix
 import Synchronization
 import TLS
+import Topology
 import Wire
 
 /// Counters of the transport.
@@ -32,6 +33,7 @@ final class PeerTransport: @unchecked Sendable {  // mutable state is confined t
     var credentials: PeerCredentials
     /// The certificate of each node according to the state.
     var certificates: [NodeID: CertificateRecord] = [:]
+    var roster = Roster()
     let clock = ClusterClock()
     var counters = TransportCounters()
     let log: Logger
@@ -70,7 +72,7 @@ final class PeerTransport: @unchecked Sendable {  // mutable state is confined t
     // Handlers for received frames and for events.
     var onMessage: ((Message) -> Void)?
     var onProposal: ((NodeID, UInt64, [UInt8]) -> Void)?
-    var onRefusal: ((UInt64, Refusal) -> Void)?
+    var onRefusal: ((NodeID, UInt64, Refusal) -> Void)?
     var onConnected: ((NodeID) -> Void)?
     var onLost: ((NodeID) -> Void)?
     /// Answers a ``MemberCheck`` on the loop, so that it says nothing about how busy the node's tasks are.
@@ -156,9 +158,13 @@ final class PeerTransport: @unchecked Sendable {  // mutable state is confined t
         for link in links.values { link.closeOutdated() }
     }
 
-    /// Whether a node's verified certificate still counts.
-    func accepts(_ certificate: CertificateValidity, of id: NodeID) -> Bool {
-        credentials.trusts(certificate.authority) && !certificate.isOutdated(by: certificates[id], now: clock.now)
+    /// The reason why a node's verified certificate doesn't count; `nil` if it does.
+    func refusal(of certificate: CertificateValidity, from id: NodeID) -> String? {
+        guard credentials.trusts(certificate.authority), !certificate.isOutdated(by: certificates[id], now: clock.now)
+        else { return CertificateValidity.outdated }
+        let needsRecord = roster.exposedAuthorities.contains(certificate.authority)
+        return needsRecord && roster.keys[id.description]?.contains(certificate.keyHash) != true
+            ? CertificateValidity.unrecorded : nil
     }
 
     /// The address for the next attempt to reach a node. Attempts alternate between the substitute, if there is one, and the
@@ -350,7 +356,7 @@ final class PeerTransport: @unchecked Sendable {  // mutable state is confined t
                 warn("can't decode a message: \(error)", about: id)
             }
         case .proposal(let number, let bytes): onProposal?(id, number, bytes)
-        case .refusal(let number, let refusal): onRefusal?(number, refusal)
+        case .refusal(let number, let refusal): onRefusal?(id, number, refusal)
         case .request(let number, let method, let bytes): answer(number, method, bytes, to: id)
         case .response(let number, let isFailure, let bytes):
             guard let request = requests[number], request.to == id else { return }

@@ -14,8 +14,16 @@ package struct Host: Sendable, Equatable {
     package var dnsNames: [String] = []
     /// Whether it leaves to other hosts every role that they can take.
     package var isDrained = false
+    /// The tenants whose workloads it may run as a worker.
+    package var tenants: Set<String> = []
+    /// Whether its node was removed from the cluster, so that nothing is sent to it. Set only in the copy that a node forwards by.
+    package var isRemoved = false
+
+    private static let anyTenant = "*"
 
     package init(name: String) { self.name = name }
+
+    package func isGranted(_ tenant: String) -> Bool { tenants.contains(tenant) || tenants.contains(Self.anyTenant) }
 }
 
 extension Host: OperatorObject {
@@ -37,6 +45,10 @@ extension Host: OperatorObject {
         ).since(9),
         Field("drained", \.isDrained, .flag, "Set by `selvage drain`. A request without this key leaves it unchanged")
             .only(in: .api).since(15),
+        Field(
+            "tenants", \.tenants, .set(.checked("a tenant's name, or *") { $0 == anyTenant || isValidName($0) }),
+            "With `restrictWorkers`: the tenants whose ports the host may create and bind; `*` for all"
+        ).since(ClusterSettings.format),
     ]
 
     private static let address = Form<IPAddress>.described("an IP address") { IPAddress($0) }

@@ -24,6 +24,7 @@ package final class ObjectKind: Sendable, Hashable {
         Protection.kind,
         VIP.kind,
         KubernetesCluster.kind,
+        ClusterSettings.kind,
     ]
 
     /// The parts of an object's name. The raw value is their number.

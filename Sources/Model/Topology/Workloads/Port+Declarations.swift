@@ -64,15 +64,20 @@ extension Port {
         if Set(others + fixed) != Set(addresses) { addresses = (others + fixed).sorted { $0.address < $1.address } }
     }
 
+    /// Copies all settings that a declaration can hold.
+    package mutating func copyDeclarableSettings(from other: Port) {
+        addresses = other.addresses
+        var values = WorkloadSettings()
+        for setting in WorkloadSetting.all {
+            setting.take(&values, other)
+            setting.give(values, &self)
+        }
+    }
+
     /// The keys that differ from another version of the port, but that no declaration can hold.
     package func undeclarableChanges(from old: Port) -> [String] {
         var rest = self
-        rest.addresses = old.addresses
-        var values = WorkloadSettings()
-        for setting in WorkloadSetting.all {
-            setting.take(&values, old)
-            setting.give(values, &rest)
-        }
+        rest.copyDeclarableSettings(from: old)
         let (before, after) = (old.value(.manifest), rest.value(.manifest))
         return Set((before.members + after.members).map(\.key)).subtracting(["host", "interface", "mac"])
             .filter { before[$0] != after[$0] }.sorted()

@@ -98,7 +98,11 @@ struct RenumberingController: NodeService {
         let nodes = replica.withState { state in ids.compactMap { state.nodes[$0] } }
         return await withTaskGroup(of: (String, [String: HostAddresses]?).self) { group in
             for node in nodes {
-                group.addTask { [self] in (node.name, await changes(knownTo: node.id)) }
+                group.addTask { [self] in
+                    // A worker speaks only for itself.
+                    let isWorker = replica.role(of: node.id) == .worker
+                    return (node.name, await changes(knownTo: node.id)?.filter { !isWorker || $0.key == node.name })
+                }
             }
             return await group.reduce(into: [:]) { $0[$1.0] = $1.1 }
         }
@@ -157,8 +161,10 @@ struct RenumberingController: NodeService {
             // A learner may change no record but its own.
             for case .putNode(let node) in operations where node.id != replica.id { return nil }
         }
+        let hosts = book.changedHosts(of: draft.topology)
+        if draft.state.isWorker(replica.id), hosts.contains(where: { $0.name != name }) { return nil }
         for operation in operations { draft.add(operation) }
-        for host in book.changedHosts(of: draft.topology) { draft.put(TopologyObject(host)) }
+        for host in hosts { draft.put(TopologyObject(host)) }
         return (book.hosts.filter { $0.value != recorded.hosts[$0.key] }.keys.sorted(), blocked)
     }
 

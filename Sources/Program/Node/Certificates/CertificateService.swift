@@ -42,11 +42,7 @@ final class CertificateService: NodeService {
     func register(in router: inout PeerRouter) {
         router.handle(PeerCalls.hasCAKey) { [certificates] fingerprint, _ in certificates.hasKey(fingerprint) }
         router.handle(PeerCalls.trustsCA) { [certificates] fingerprint, _ in certificates.trusts(fingerprint) }
-        router.handle(PeerCalls.caKey) { [self] fingerprint, node in
-            // Any voter may have to sign. Other nodes never get the key.
-            guard replica.state.nodes[node]?.role == .voter else {
-                throw StoreRefusal.refused("only voters get the CA key", "promote the node")
-            }
+        router.handle(PeerCalls.caKey) { [certificates] fingerprint, _ in
             guard let key = try await certificates.key(fingerprint) else { throw Certificates.noKey }
             return key
         }
@@ -121,8 +117,10 @@ final class CertificateService: NodeService {
         let facts = try certificates.facts(
             record, dnsNames: state.topology.hosts[record.name]?.dnsNames ?? [], active: active)
         let now = Moment(time: replica.timeOfDay.now)
-        guard case .renew(let reason) = renewal.withLock({ $0.next(facts, now: now) }) else { return }
-        let isInstalled = try await certificates.renew { try await sign($0, record, state) }
+        guard case .renew(let reason) = renewal.withLock({ $0.next(facts, now: now) }) else {
+            return try await recordKey()
+        }
+        let isInstalled = try await certificates.renew(for: nextKey()) { try await sign($0, record, state) }
         renewal.withLock { $0.signed(uptime: ClusterClock.uptime) }
         guard isInstalled else {
             return Log.certificates.warning("kept the node's certificate: the voter's new one would expire earlier")
@@ -130,6 +128,26 @@ final class CertificateService: NodeService {
         try useCertificates()
         let end = rfc3339(certificates.record.notAfter)
         Log.certificates.info("renewed the node's certificate, which expires at \(end): \(reason.rawValue)")
+    }
+
+    /// Records the node's key after an upgrade, and withdraws the former one after a renewal.
+    private func recordKey() async throws {
+        let (id, own) = (replica.id, [certificates.keyHash])
+        guard replica.agreement.leader != nil,
+            replica.withState({ $0.format >= ClusterSettings.format && $0.nodeKeys[id] != own })
+        else { return }
+        try await replica.write([.recordKeys(id, own)]).get()
+    }
+
+    /// The key for a new certificate. Other nodes accept only recorded keys once the CA is exposed, which may happen at any
+    /// time. So a new key is recorded before its use, and not for a CA that is exposed: a node that is off would miss the record.
+    private func nextKey() async throws -> PrivateKey {
+        let new = try PrivateKey()
+        guard replica.state.format >= ClusterSettings.format else { return new }
+        guard case .done = await replica.write([.recordKeys(replica.id, [certificates.keyHash, new.keyHash])]),
+            replica.withState({ state in state.activeAuthority.map { !state.isExposed($0.fingerprint) } ?? false })
+        else { return certificates.key }
+        return new
     }
 
     /// Has a certificate signed, by this node if it has the authority's key, otherwise by a voter.

@@ -16,8 +16,8 @@ import Topology
 /// automatically, see ``CertificateRenewal``. The node starts whatever the dates of its certificate are.
 ///
 /// Voters fetch the authorities' keys from each other and keep them in files. The log never contains them, and learners never get
-/// them, so a compromised learner can't issue certificates. A removed voter can, until `selvage cluster certs --rotate` has replaced
-/// the authority.
+/// them, so a compromised learner can't issue certificates. A former voter can, so nodes then accept only the recorded ones:
+/// see ``ClusterState/isExposed(_:)``.
 final class Certificates: Sendable {
     private let directory: NodeDirectory
     private let identity: NodeDirectory.Identity
@@ -58,6 +58,9 @@ final class Certificates: Sendable {
             serial: certificate.serial, authority: authority.map { hexadecimal($0.fingerprint) } ?? "",
             notAfter: certificate.notAfter)
     }
+
+    var key: PrivateKey { current.withLock { $0.key } }
+    var keyHash: String { current.withLock { $0.certificate }.keyHash }
 
     func peerCredentials() throws -> PeerCredentials {
         let current = current.withLock { $0 }
@@ -108,12 +111,11 @@ final class Certificates: Sendable {
         return facts
     }
 
-    /// Makes a new key, has `sign` issue a certificate for it, and installs both. They are used only once they are on
+    /// Has `sign` issue a certificate for a key, and installs both. They are used only once they are on
     /// the disk: other nodes would refuse the old ones after a restart.
     ///
     /// - Returns: false if the old certificate is kept, because it lasts longer. Older versions sign such certificates.
-    func renew(_ sign: (CertificateRequest) async throws -> Certificate) async throws -> Bool {
-        let key = try PrivateKey()
+    func renew(for key: PrivateKey, _ sign: (CertificateRequest) async throws -> Certificate) async throws -> Bool {
         let certificate = try await sign(try CertificateRequest(key: key, commonName: identity.name))
         guard certificate.isFor(key), PeerIdentity(certificate) == identity.peer else {
             throw NodeError("the new certificate is not for this node", "report it: this is a bug in Selvage")

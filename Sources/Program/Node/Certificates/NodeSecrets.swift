@@ -31,11 +31,14 @@ package struct NodeSecrets {
     package func describe(_ node: NodeRecord) -> [SecretAnswer] {
         var secrets: [SecretAnswer] = []
         let key = "the key of the certificate authority, which grants operator access"
-        if !authorities(of: node).isEmpty {
-            secrets.append(SecretAnswer(key, remedy: Self.rotation))
+        if case let known = authorities(of: node), !known.isEmpty {
+            let isContained = known.allSatisfy { state.authorities[$0]?.requiresRecords == true }
+            let contained = "the key of the certificate authority: nodes refuse what it signs, but API clients don't"
+            secrets.append(SecretAnswer(isContained ? contained : key, remedy: Self.rotation))
         } else if state.format < Transaction.callerFormat {
             secrets.append(SecretAnswer(key + ", if it was ever a voter", remedy: Self.rotation))
         }
+        secrets += credentials(of: node)
         if case let ports = passwords.map(\.port), !ports.isEmpty {
             secrets.append(SecretAnswer("the BGP passwords of \(Self.list(ports))", remedy: Self.newPasswords))
         }
@@ -53,6 +56,29 @@ package struct NodeSecrets {
                     "the secret of Nova's metadata service", remedy: "set a new one in Nova and in Neutron's driver"))
         }
         secrets.append(SecretAnswer("the connection state secret", remedy: "the cluster rotates it automatically"))
+        return secrets
+    }
+
+    private func credentials(of node: NodeRecord) -> [SecretAnswer] {
+        let issued = IssuedCredentials(by: [node.id], on: node.name, in: state)
+        // The removal itself revokes the tokens that the node has made.
+        let tokens = issued.tokens.filter { $0.issuers.first != node.id }.map(\.id)
+        let lists = [
+            ("access keys", issued.keys.map(\.name)), ("client certificates", issued.clients.map(\.name)),
+            ("join tokens", tokens),
+        ]
+        var secrets = lists.filter { !$0.1.isEmpty }.map { kind, names in
+            SecretAnswer("the \(kind) \(Self.list(names))", remedy: "selvage cluster revoke \(node.name)")
+        }
+        let unknown = state.tokens.values.filter {
+            $0.issuers.isEmpty && !$0.isExhausted && !$0.usedBy.contains(node.id)
+        }
+        if !unknown.isEmpty {
+            secrets.append(
+                SecretAnswer(
+                    "the join tokens \(Self.list(unknown.map(\.id))), if they were created there",
+                    remedy: "selvage cluster token delete ID"))
+        }
         return secrets
     }
 

@@ -36,8 +36,8 @@ final class TopologyApplier: NodeService {
     private let progress = Mutex(Progress())
     /// Routers whose monitor ports this host stands in for, with the lost hosts. See ``CheckScope``.
     private let standingIn = Mutex<[DevicePath: String]>([:])
-    /// The leases and the cluster format that the topology in force was derived with.
-    private let inputs = Mutex<(leases: [PortPath: [IPAddress]], format: UInt8)>(([:], 0))
+    /// The leases, the cluster format and the removed hosts that the topology in force was derived with.
+    private let inputs = Mutex<(leases: [PortPath: [IPAddress]], format: UInt8, removed: Set<String>)>(([:], 0, []))
     /// When the replica last got a new topology, monotonic nanoseconds.
     let lastChange = Atomic<UInt64>(0)
 
@@ -76,8 +76,9 @@ final class TopologyApplier: NodeService {
                 }
             },
             Controller("format", on: [.clusterChanged], every: .seconds(1), thread: thread) { [self] _ in
-                let (leases, format) = inputs.withLock { $0 }
-                if format != replica.withState({ $0.format }) || leases.contains(where: { agent.leases(at: $0) != $1 })
+                let (leases, format, removed) = inputs.withLock { $0 }
+                if (format, removed) != replica.withState({ ($0.format, $0.removedHosts) })
+                    || leases.contains(where: { agent.leases(at: $0) != $1 })
                 {
                     runtime.fire(.localTopologyChanged)
                 }
@@ -97,7 +98,7 @@ final class TopologyApplier: NodeService {
     private func apply() {
         let generation = replica.reattachments.generation
         let topology = identityFile.topology(of: replica.localState)
-        let hasOtherTunnels = agent.topology.zones != topology.zones || agent.topology.hosts != topology.hosts
+        let (zones, hosts) = (agent.topology.zones, agent.topology.hosts)
         let (pools, published) = (agent.topology.pools, agent.topology.vips.published)
         agent.apply(
             agent.captures.addingMirrors(to: derive(topology)).withMonitorPorts(
@@ -105,7 +106,7 @@ final class TopologyApplier: NodeService {
         Log.datapath.debug("topology applied", metadata: ["revision": "\(topology.revision)"])
         if agent.topology.pools != pools { runtime.fire(.membersChanged) }
         if topology.vips.published != published { runtime.fire(.publishedVIPsChanged) }
-        if hasOtherTunnels { runtime.fire(.tunnelsChanged) }
+        if agent.topology.zones != zones || agent.topology.hosts != hosts { runtime.fire(.tunnelsChanged) }
         let ready = progress.withLock { progress in
             (progress.applied, progress.generation) = (topology.revision, generation)
             let ready = progress.waiters.filter { progress.has($0.version) }
@@ -117,7 +118,7 @@ final class TopologyApplier: NodeService {
 
     /// The topology that this host forwards by.
     private func derive(_ stored: Topology) -> Topology {
-        let format = replica.withState { $0.format }
+        let (format, removed) = replica.withState { ($0.format, $0.removedHosts) }
         var read: [PortPath: [IPAddress]] = [:]
         func leases(at port: PortPath) -> [IPAddress] {
             if read[port] == nil { read[port] = agent.leases(at: port, in: stored) }
@@ -128,7 +129,8 @@ final class TopologyApplier: NodeService {
         if format >= TunnelKeys.trackingFormat {
             topology = topology.withEntryAddresses(on: agent.host, leases: leases)
         }
-        inputs.withLock { [read] in $0 = (read, format) }
+        for host in removed { topology.hosts[host]?.isRemoved = true }
+        inputs.withLock { [read] in $0 = (read, format, removed) }
         return topology
     }
 

@@ -9,7 +9,7 @@ import SQLite
 import Store
 import Topology
 
-/// Keeps the cluster's record of this node current, and watches its free disk space.
+/// Keeps the cluster's record of this node current, and watches its directory.
 struct MemberService: NodeService {
     let replica: Replica
     let identity: NodeDirectory.Identity
@@ -17,6 +17,7 @@ struct MemberService: NodeService {
     let directory: NodeDirectory
     /// Asks for the free space. That must not wait behind a write that hangs.
     let diskThread: SerialThread
+    let restart: @Sendable () -> Void
     /// Free disk space below which an alarm is raised, bytes.
     private static let reserve: UInt64 = 64 << 20
 
@@ -62,6 +63,10 @@ struct MemberService: NodeService {
     }
 
     private func watchDisk(_: inout Pass) throws {
+        if directory.successor.isInUse {
+            Log.node.info("restarting with the identity from selvage cluster join --rejoin")
+            return restart()
+        }
         let path = directory.path
         let free = try Files.freeBytes(at: path)
         let alarm = Alarm(

@@ -77,10 +77,7 @@ final class BoundaryService: NodeService {
 
     func register(in router: inout PeerRouter) {
         router.handle(PeerCalls.vitalInterfaces) { [agent] _, _ in agent.vitalInterfaces }
-        router.handle(PeerCalls.releaseInterface) { [self] interface, node in
-            try replica.refuseIfRestricted(node)
-            return try await release(interface)
-        }
+        router.handle(PeerCalls.releaseInterface) { [self] interface, _ in try await release(interface) }
     }
 
     func stop() { worker.finish() }
@@ -117,7 +114,7 @@ final class BoundaryService: NodeService {
         var view = addresses(state)
         // Nodes that are listed by a host name have no other address here.
         view.peers.formUnion(nodes.compactMap { sources[$0.id] })
-        view.removed = Set(state.removed.values.map(\.name)).subtracting(state.nodes.values.map(\.name))
+        view.removed = state.removedHosts
         progress.withLock { progress in
             progress.sources.update(sightings)
             for node in nodes { view.translated[node.name] = progress.sources.addresses[node.id.description] }

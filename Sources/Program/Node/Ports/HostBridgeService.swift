@@ -149,7 +149,9 @@ private struct GuestReconciler: Reconciler {
             service.replica.alarms.set(.hostBridge, bridgeAlarms + relayAlarms + identityAlarms + refused.map(\.alarm))
         }
         let nodes = service.replica.withState { Set($0.nodes.values.map(\.name)) }
-        planner.canDeclare = service.replica.state.format >= WorkloadSettings.format
+        planner.canDeclare = service.replica.withState { [id = service.replica.id] in
+            $0.format >= WorkloadSettings.format && !$0.isWorker(id)
+        }
         try await store(
             planner.steps(
                 tracker, ports: ports, in: topology, nodes: nodes, now: now, timeOfDay: service.replica.timeOfDay.now))

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import Agent
+import Answers
 import Consensus
 import Datapath
 import Diagnosis
@@ -64,6 +65,19 @@ final class NodeExaminer: NodeService {
             return task
         }
         return await task.value
+    }
+
+    func exchangeProbes(_ nonce: UInt64, with node: NodeRecord) throws -> ProbeAnswer {
+        guard
+            let tunnel = replica.state.topology.tunnels(from: agent.host, to: node.name).first(where: {
+                $0.zone.name == "default"
+            }),
+            let theirs = splitAddress(node.peerAddress), let own = splitAddress(identity.peerAddress)
+        else { throw APIError.notFound("a tunnel to \(node.name)") }
+        let result = EncryptedPortCheck.exchange(nonce, with: tunnel.remote, peerPort: theirs.port, listener)
+        return ProbeAnswer(
+            host: agent.host, address: "\(tunnel.local)", peerPort: own.port, hasHeard: result.hasHeard,
+            hasSent: result.hasSent)
     }
 
     func register(in router: inout PeerRouter) {

@@ -74,15 +74,12 @@ extension NodeResponder {
         old.notAfter = try AuthorityRotation.end(
             of: active, graceDays: days, creation: Founding.creation(of: authority.certificate), now: now)
         try await certificates.keep(authority)
+        let new = AuthorityRecord(
+            fingerprint: hexadecimal(authority.certificate.fingerprint), certificate: try authority.certificate.pem(),
+            state: .trusted, notAfter: authority.certificate.notAfter)
         try await submit(
-            [
-                .putAuthority(old),
-                .putAuthority(
-                    AuthorityRecord(
-                        fingerprint: hexadecimal(authority.certificate.fingerprint),
-                        certificate: try authority.certificate.pem(), state: .trusted,
-                        notAfter: authority.certificate.notAfter)),
-            ], by: caller)
+            [.putAuthority(old), .putAuthority(new)] + state.ifSupported([.requireRecords(authority: new.fingerprint)]),
+            by: caller)
     }
 
     /// Whether any node that answers has the key of an authority.
@@ -120,7 +117,11 @@ extension NodeResponder {
             let record = ClientRecord(
                 serial: certificate.serial, name: client.name, role: role.description,
                 authority: signer?.fingerprint ?? "", notAfter: certificate.notAfter)
-            try await submit([.addClient(record)], by: caller)
+            let records = state.ifSupported([
+                .recordFingerprint(serial: record.serial, hexadecimal(certificate.fingerprint)),
+                noteIssuers(of: .client(serial: record.serial), for: caller),
+            ])
+            try await submit([.addClient(record)] + records, by: caller)
         }
         caller.audit("certificate \(client.name) (\(role)) with serial \(certificate.serial) was issued")
         return ClientCertificateAnswer(

@@ -32,7 +32,8 @@ extension NodeResponder {
         let token = JoinToken(
             id: hexadecimal(Cryptography.random(4)), secretHash: Cryptography.sha256(secret),
             expires: now + Int64(request.seconds ?? 3600), role: role, uses: request.uses ?? 1)
-        try await submit([.putToken(token)], by: caller)
+        try await submit(
+            [.putToken(token)] + state.ifSupported([noteIssuers(of: .token(token.id), for: caller)]), by: caller)
         caller.audit("token \(token.id) was created" + (token.isReusable ? " for \(token.uses) nodes" : ""))
         // The token names up to three voters, which can sign: one may be down when the token is used.
         let others = state.nodes.values.filter { $0.role == .voter && $0.id != replica.id }.map(\.apiAddress).sorted()
@@ -102,6 +103,13 @@ extension NodeResponder {
         }
         // Check this first, so that a failure doesn't use up the token.
         guard try certificates.signer(replica.state) != nil else { throw Certificates.noKey }
+        if let other = replica.state.nodes.values.first(where: {
+            $0.id.value != id && $0.id.owns(session: NodeID(id).sessionPrefix)
+        }) {
+            throw APIError.invalid(
+                request.name, "has an ID that is too similar to that of \(other.name)",
+                "wipe its directory and join again")
+        }
         var record = NodeRecord(
             id: NodeID(id), name: request.name, role: .learner, peerAddress: request.peerAddress,
             apiAddress: request.apiAddress, version: request.version,
@@ -128,7 +136,7 @@ extension NodeResponder {
                 .join(
                     token: request.token, secretHash: Cryptography.sha256(secret), record,
                     Topology().host(request.name, at: request.tunnelAddress))
-            ], by: joiner)
+            ] + replica.state.ifSupported([.recordKeys(record.id, [certificate.keyHash])]), by: joiner)
         Log.audit.info("\(request.name) joined with \(joiner.author)", metadata: ["peer": "\(request.name)"])
         let state = replica.state
         let peers = state.nodes.values.filter { $0.id != record.id }.map { ($0.id.description, $0.peerAddress) }
@@ -136,7 +144,8 @@ extension NodeResponder {
             cluster: identity.cluster, certificate: try certificate.pem(),
             authorities: state.authorities.values.map(\.certificate).joined(),
             role: (state.nodes[record.id] ?? record).role.word, peers: Dictionary(uniqueKeysWithValues: peers),
-            encryptedZones: state.topology.encryptedZones, underlayMTU: state.topology.zones["default"]?.underlayMTU)
+            encryptedZones: state.topology.encryptedZones, underlayMTU: state.topology.zones["default"]?.underlayMTU,
+            roster: state.roster.isRestrictive ? state.roster : nil)
     }
 
     /// Deletes the host of a removed node, if a new node has its address and no machine is left there.

@@ -12,18 +12,11 @@ extension NodeResponder: NodeService {
         }
         router.handle(PeerCalls.replicationStatus) { _, _ in try await PeerKnowledge.all(replica.status()) }
         router.handle(PeerCalls.logStanding) { _, _ in try await logStanding() }
-        router.handle(PeerCalls.transferLeadership) { target, node in
-            try replica.refuseIfRestricted(node)
-            try await replica.transfer(to: target)
-        }
+        router.handle(PeerCalls.transferLeadership) { target, _ in try await replica.transfer(to: target) }
         router.handle(PeerCalls.report) { request, node in
-            try await Questions.answer(
-                forwarded: request, on: reports, isViewer: replica.withState { $0.isRestricted(node) })
+            try await Questions.answer(forwarded: request, by: replica.role(of: node), on: reports)
         }
-        router.handle(PeerCalls.logLevel) { level, node in
-            if level != nil { try replica.refuseIfRestricted(node) }
-            return try await logLevel(of: name, settingTo: level)
-        }
+        router.handle(PeerCalls.logLevel) { level, _ in try await logLevel(of: name, settingTo: level) }
     }
 
     /// The leader's view of the other nodes; `nil` if no leader answers.

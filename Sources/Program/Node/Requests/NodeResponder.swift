@@ -44,7 +44,6 @@ struct NodeResponder: NodeInterface {
 
     func logLevel(of host: String, settingTo level: LogLevel?) async throws -> LogLevel {
         guard host == name else {
-            if level != nil { try replica.refuseIfRestricted(replica.id) }
             do { return try await rpc.call(find(host).id, PeerCalls.logLevel, level) } catch StoreRefusal.remote {
                 throw APIError(
                     502, "version", "Not supported", "\(host) has no log levels: upgrade it to 0.5.0 or later")
@@ -169,6 +168,10 @@ struct NodeResponder: NodeInterface {
 
     func examine(_ host: String) async throws -> HostFacts {
         host == name ? await examiner.examine() : try await examiner.examine(try find(host))
+    }
+
+    func exchangeProbes(_ nonce: UInt64, with host: String) throws -> ProbeAnswer {
+        try examiner.exchangeProbes(nonce, with: find(host))
     }
 
     /// Waits until a revision is in force on all nodes that are up. A node reports that when its flows are updated.
