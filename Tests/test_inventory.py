@@ -44,6 +44,7 @@ WITHOUT_CASE_IN_CI = {
     "System/Upgrades/test_upgrade.py": "builds released versions",
     "System/Upgrades/test_upgrade_frontends.py": "builds released versions",
     "System/Upgrades/test_upgrade_snat.py": "builds released versions",
+    "System/Upgrades/test_upgrade_trust.py": "builds released versions",
 }
 
 

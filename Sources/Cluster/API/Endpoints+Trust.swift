@@ -24,19 +24,20 @@ struct TrustEndpoints {
     private var revoke: Endpoint {
         Endpoint(
             method: .post, path: "/v1/cluster/nodes/{name}/revoke", id: "revoke-node-credentials", tag: "cluster",
-            summary: "Revoke the credentials that a removed node made, and all that were created with them.",
-            access: .operator, parameters: [.path("name", "The removed node's name."), .dryRun],
+            summary: "Revoke the credentials that a removed or demoted node made, and all that were created with them.",
+            access: .operator, parameters: [.path("name", "The node's name."), .dryRun],
             answers: [.init(status: 200, text: "The revoked credentials.", schema: Self.revoked)],
             problems: [404, 409, 503]
         ) { [node] call in
             let (name, state) = (call.part("name"), try await node.state(for: call))
             let removed = state.removed.values.filter { $0.name == name }
-            guard let last = removed.map(\.at).max() else {
-                let remedy =
-                    state.node(named: name) == nil ? "check the name" : "run selvage cluster remove \(name) first"
-                throw APIError(.notFound, [Problem(name, "isn't a removed node", remedy: remedy)])
+            let learner = state.node(named: name).flatMap { $0.role == .voter ? nil : $0.id }
+            guard let last = learner == nil ? removed.map(\.at).max() : .max else {
+                let remedy = state.node(named: name) == nil ? "check the name" : "remove or demote it first"
+                throw APIError(.notFound, [Problem(name, "is neither a removed node nor a learner", remedy: remedy)])
             }
-            let issued = IssuedCredentials(by: Set(removed.map(\.id)), on: name, until: last, in: state)
+            let nodes = Set(removed.map(\.id) + [learner].compactMap(\.self))
+            let issued = IssuedCredentials(by: nodes, on: name, until: last, in: state)
             if try !call.flag("dryRun") {
                 try await node.submit(issued.revocations, by: call.caller)
                 call.caller.audit("the credentials from \(name) were revoked: \(issued.revocations.count) in all")

@@ -22,7 +22,15 @@ extension NodeDirectory {
         let mark = "\(successor.path)/\(Self.clearedMark)"
         if !manager.fileExists(atPath: mark) {
             try NodeDirectory(former).create()
-            for name in try memberFiles() { try Files.rename("\(path)/\(name)", to: "\(former)/\(name)") }
+            for name in try memberFiles() {
+                // The new node may be a worker, which must not have a CA's key.
+                if name.hasPrefix("authority-") {
+                    try manager.removeItem(atPath: "\(path)/\(name)")
+                } else {
+                    try Files.rename("\(path)/\(name)", to: "\(former)/\(name)")
+                }
+            }
+            unmark()
             try Files.replace(mark, [])
         }
         // The identity goes last, because it says that the successor is complete.

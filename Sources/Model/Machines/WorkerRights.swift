@@ -43,7 +43,10 @@ package struct WorkerRights {
     private func allows(_ old: TopologyObject?, _ new: TopologyObject?, deleted: [Port]) -> Bool {
         if let new = new?.as(Host.self) { return old != nil && isRenumbering(new) }
         switch (old?.as(Port.self), new?.as(Port.self)) {
-        case (let old?, let new?): return isMigrationOffer(old, new) || mayUse(old) && mayChange(old, to: new)
+        case (let old?, let new?):
+            // A new workload may replace the port that an earlier one has left under the same name.
+            let isReplacement = old.isOfRuntime && mayCreate(new, renaming: deleted)
+            return isMigrationOffer(old, new) || mayUse(old) && (mayChange(old, to: new) || isReplacement)
         case (let old?, nil): return mayUse(old) && old.isOfRuntime
         case (nil, let new?): return mayCreate(new, renaming: deleted)
         case (nil, nil): return false

@@ -67,7 +67,8 @@ extension ClusterCommand {
 
     struct Revoke: ReportingCommand {
         static let configuration = CommandConfiguration(
-            commandName: "revoke", abstract: "Revoke all credentials that were created through a removed node.",
+            commandName: "revoke",
+            abstract: "Revoke all credentials that were created through a removed or demoted node.",
             discussion: """
                 Revokes the access keys, client certificates and join tokens that the node issued, and all that were \
                 later created with one of them.
@@ -76,7 +77,7 @@ extension ClusterCommand {
                     selvage cluster revoke n3
                 """)
         @OptionGroup var output: OutputOptions
-        @Argument(help: "The removed node.") var node: String
+        @Argument(help: "The former voter.") var node: String
         @Flag(help: "Only list the credentials.") var dryRun = false
         @Flag(name: .shortAndLong, help: "Don't prompt for confirmation.") var yes = false
         @OptionGroup var client: ClientOptions

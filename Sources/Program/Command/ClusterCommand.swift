@@ -144,8 +144,10 @@ struct ClusterCommand: AsyncParsableCommand {
         func perform() async throws {
             try await ClusterCommand.setRole(node, "learner", force, client, output)
             note(
-                "note: a former voter has known the CA's key; if you no longer trust it: selvage cluster certs --rotate"
-            )
+                lines: """
+                    note: a former voter may still know the CA's key, and the credentials that were created through it
+                        if you no longer trust it: selvage cluster revoke \(node), then selvage cluster certs --rotate
+                    """)
         }
     }
 

@@ -33,7 +33,8 @@ extension World {
                 node.adoptedRoster = theirs
             }
         }
-        node.raft?.trustedVoters = roster(of: node).voters
+        let voters = roster(of: node).voters
+        node.raft?.trustedVoters = voters
     }
 
     func forge() {

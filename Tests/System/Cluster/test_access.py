@@ -31,7 +31,7 @@ WRITES_WITH_NODE_CERTIFICATE = {"exchange-probes"}
 # The same for root on a worker. They affect only its own host, or nothing.
 WRITES_ON_WORKER = {"node-examination", "release-interface", "upgrade"}
 # These fail on a worker for another reason, which their error names.
-OTHER_REFUSALS = {"end-connection": "isn't tracked", "exchange-probes": "for nodes", "join": "doesn't belong", "revoke-node-credentials": "isn't a removed node"}
+OTHER_REFUSALS = {"end-connection": "isn't tracked", "exchange-probes": "for nodes", "join": "doesn't belong", "revoke-node-credentials": "neither a removed node"}
 # All kinds of objects share their handlers, so bridges stand for the others.
 OBJECT_OPERATION = re.compile(r"(create|put|patch|delete)-(?P<kind>.*)")
 # A valid query and body for each operation that an empty request wouldn't bring to the check.

@@ -47,6 +47,7 @@ def test_a_removed_host_gets_no_tunnel_packets(lan):
     lan.places["n3"].run(lan.binary, "cluster", "join", "--rejoin", lan.ask("n1", "cluster", "token"), "--data", lan.data("n3"))
     wait_until(lambda: identity(lan, "n3")["node"] != former and lan.get("n3", "/readyz")[0] == 200, "the new identity of n3")
     answers("server", client.place, server.addresses[4], 8080)
+    assert not list(Path(lan.data("n3"), "former").glob("authority-*"))
 
 
 def test_the_credentials_of_a_removed_host_end(lan, work):
@@ -59,7 +60,7 @@ def test_the_credentials_of_a_removed_host_end(lan, work):
     second = remote(lan, "cluster", "keys", "create", "second", "--role", "operator", "--access-key", first)
     later_token = remote(lan, "cluster", "token", "--access-key", second)
     lan.ask("n1", "cluster", "keys", "delete", "first")
-    with raises(Refused, match="cluster remove n3 first"):
+    with raises(Refused, match="remove or demote it first"):
         lan.ask("n1", "cluster", "revoke", "n3", "--yes")
 
     output = lan.ask("n1", "cluster", "remove", "n3", "--yes")

@@ -71,6 +71,17 @@ def test_a_worker_that_was_off_finds_a_leader_that_it_has_never_heard_of(cluster
     receives_changes(cluster, "n2", "n3")
 
 
+def test_a_demoted_voter_keeps_no_way_back(cluster):
+    cluster.up(2)
+    cluster.ask("n1", "create", "cluster-setting", "default", "restrictWorkers=true")
+    token = cluster.ask("n2", "cluster", "token", "--role", "voter")
+    cluster.ask("n2", "cluster", "keys", "create", "admin", "--role", "operator")
+    cluster.ask("n1", "cluster", "demote", "n2")
+    with raises(Refused, match="doesn't belong to this cluster"):
+        cluster.run("cluster", "join", token, *cluster.place("n3"))
+    assert "access keys: admin" in cluster.ask("n1", "cluster", "revoke", "n2", "--yes")
+
+
 def test_a_node_that_was_off_accepts_voters_that_joined_after_the_ca_was_exposed(cluster):
     cluster.up(2)
     join_worker(cluster, "n3")

@@ -131,6 +131,17 @@ struct WorkerTests {
         }
     }
 
+    @Test mutating func `a new container replaces a leftover port that has reserved settings`() throws {
+        let fresh = try port("own/lan/new", start)
+        try apply([
+            try port("own/lan/new") {
+                start(&$0)
+                ($0.security, $0.originalName) = ([], "old/new")
+            }
+        ])
+        #expect(may(fresh))
+    }
+
     @Test func `a worker keeps the settings of a port that an operator has defined`() throws {
         for tenant in ["own", "other"] {
             let name = "\(tenant)/lan/here"

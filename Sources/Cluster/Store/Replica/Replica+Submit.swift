@@ -118,9 +118,6 @@ extension Replica {
             if !voters.contains(node), withState({ $0.isWorker(node) }) {
                 let (vetted, refusal) = vet(transaction, byWorker: node, state)
                 guard let refusal else { return enqueue(vetted, .remote(node, number)) }
-                if refusal == .forbidden {
-                    transport.warn("rejected a change beyond the worker's own host and workloads", about: node)
-                }
                 return transport.send(.refusal(number: number, refusal), to: node, .urgent)
             }
         } catch {

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import Consensus
+import Log
 import NIOCore
 import Synchronization
 import Topology
@@ -29,6 +30,20 @@ extension Replica {
         }
     }
 
+    /// Whether ``roster`` is another node's.
+    package var hasAdoptedRoster: Bool { isRosterAdopted.load(ordering: .relaxed) }
+
+    /// Waits until this node has caught up, and then trusts its own state alone. A voter may have lied about its roster's index,
+    /// in order to stay trusted after its demotion.
+    package func dropAdoptedRoster() async throws {
+        try await barrier()
+        try await loop.submit { [self] in
+            adoptedRoster = nil
+            followRoster(of: stateApplier.state)
+        }
+        .get()
+    }
+
     /// The nodes that count as workers here, but have acted as voters since the last call. They may have been promoted.
     package func takeClaimants() -> Set<NodeID> { claimants.withLock { exchange(&$0, with: []) } }
 
@@ -36,6 +51,7 @@ extension Replica {
         if let adopted = adoptedRoster, adopted.index <= state.applied.index { adoptedRoster = nil }
         let roster = adoptedRoster ?? state.roster
         currentRoster.withLock { $0 = roster }
+        isRosterAdopted.store(adoptedRoster != nil, ordering: .relaxed)
         let voters = roster.voters.compactMap { UInt64($0, radix: 16).map { NodeID($0) } }
         raft.trustedVoters = roster.restrictsWorkers ? Set(voters) : nil
         transport.roster = roster
@@ -49,6 +65,10 @@ extension Replica {
         let silent = state.nodes.keys.filter { raft.peer($0)?.silence ?? 0 >= Self.failedTicks }
         let running = Set(state.nodes.values.filter { !silent.contains($0.id) }.map(\.name))
         if let refusal = state.refusal(of: transaction, byWorker: node, isRunning: running.contains) {
+            // An honest worker can't know whether a migrating VM's former host is up.
+            if state.refusal(of: transaction, byWorker: node, isRunning: { _ in false }) == .forbidden {
+                transport.warn("rejected a change beyond the worker's own host and workloads", about: node)
+            }
             return ([], refusal)
         }
         // A worker could name any author and any time.

@@ -112,6 +112,7 @@ package final class Replica: @unchecked Sendable {  // mutable state is confined
     package var timeOfDay: ClusterClock { transport.clock }
     let serials: Mutex<Serials>
     let currentRoster = Mutex(Roster())
+    let isRosterAdopted = Atomic(false)
     /// See ``takeClaimants()``.
     let claimants = Mutex<Set<NodeID>>([])
     let inbox = Mutex(Inbox())

@@ -19,6 +19,8 @@ final class CertificateService: NodeService {
     private let clocks: ClockService
     private let server: APIServer
     private let renewal: Mutex<CertificateRenewal>
+    /// The key of a renewal that hasn't succeeded yet. Otherwise each attempt would add a log entry.
+    private let pendingKey = Mutex<PrivateKey?>(nil)
     /// Held while TLS contexts are made and installed, so that older ones never replace newer ones.
     private let installing = Mutex(())
     /// Time before the end of an authority from which it has an alarm, seconds.
@@ -42,7 +44,9 @@ final class CertificateService: NodeService {
     func register(in router: inout PeerRouter) {
         router.handle(PeerCalls.hasCAKey) { [certificates] fingerprint, _ in certificates.hasKey(fingerprint) }
         router.handle(PeerCalls.trustsCA) { [certificates] fingerprint, _ in certificates.trusts(fingerprint) }
-        router.handle(PeerCalls.caKey) { [certificates] fingerprint, _ in
+        router.handle(PeerCalls.caKey) { [self] fingerprint, node in
+            // Another node's roster isn't proof enough for this.
+            if replica.state.nodes[node]?.role != .voter { try PeerCalls.caKey.access.check(.learner) }
             guard let key = try await certificates.key(fingerprint) else { throw Certificates.noKey }
             return key
         }
@@ -121,6 +125,7 @@ final class CertificateService: NodeService {
             return try await recordKey()
         }
         let isInstalled = try await certificates.renew(for: nextKey()) { try await sign($0, record, state) }
+        pendingKey.withLock { $0 = nil }
         renewal.withLock { $0.signed(uptime: ClusterClock.uptime) }
         guard isInstalled else {
             return Log.certificates.warning("kept the node's certificate: the voter's new one would expire earlier")
@@ -142,12 +147,18 @@ final class CertificateService: NodeService {
     /// The key for a new certificate. Other nodes accept only recorded keys once the CA is exposed, which may happen at any
     /// time. So a new key is recorded before its use, and not for a CA that is exposed: a node that is off would miss the record.
     private func nextKey() async throws -> PrivateKey {
-        let new = try PrivateKey()
+        let new = try pendingKey.withLock { $0 } ?? PrivateKey()
+        pendingKey.withLock { $0 = new }
         guard replica.state.format >= ClusterSettings.format else { return new }
-        guard case .done = await replica.write([.recordKeys(replica.id, [certificates.keyHash, new.keyHash])]),
-            replica.withState({ state in state.activeAuthority.map { !state.isExposed($0.fingerprint) } ?? false })
-        else { return certificates.key }
-        return new
+        let hashes = [certificates.keyHash, new.keyHash]
+        if !isAuthorityExposed, replica.state.nodeKeys[replica.id] != hashes {
+            _ = await replica.write([.recordKeys(replica.id, hashes)])
+        }
+        return replica.state.nodeKeys[replica.id] == hashes && !isAuthorityExposed ? new : certificates.key
+    }
+
+    private var isAuthorityExposed: Bool {
+        replica.withState { state in state.activeAuthority.map { state.isExposed($0.fingerprint) } ?? true }
     }
 
     /// Has a certificate signed, by this node if it has the authority's key, otherwise by a voter.

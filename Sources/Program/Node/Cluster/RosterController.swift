@@ -19,14 +19,24 @@ struct RosterController: NodeService {
     }
 
     private func reconcile(_ pass: inout Pass) async {
-        let roster = replica.roster
-        pass.period = roster.isRestrictive ? .seconds(1) : nil
-        let claimants = replica.takeClaimants()
-        guard roster.isRestrictive, replica.agreement.leader == nil else { return }
-        var voters = roster.voters.compactMap { UInt64($0, radix: 16).map { NodeID($0) } }
-        voters += await Array(claimants).concurrentMap { await hasSecretCAKey($0) ? $0 : nil }.compactMap(\.self)
-        let rosters = await rpc.callAll(voters, PeerCalls.roster, ())
-        if let newest = rosters.values.max(by: { $0.index < $1.index }) { replica.adopt(newest) }
+        let (roster, claimants) = (replica.roster, replica.takeClaimants())
+        guard roster.isRestrictive || replica.hasAdoptedRoster else { return pass.period = nil }
+        pass.period = .seconds(1)
+        guard replica.agreement.leader == nil else {
+            if replica.hasAdoptedRoster { try? await replica.dropAdoptedRoster() }
+            return
+        }
+        let known = roster.voters.compactMap { UInt64($0, radix: 16).map { NodeID($0) } }
+        let proven = await Array(claimants).concurrentMap { await hasSecretCAKey($0) ? $0 : nil }.compactMap(\.self)
+        var rosters = Array(await rpc.callAll(known + proven, PeerCalls.roster, ()).values)
+        if !proven.isEmpty {
+            // Voters of version 0.6 have no roster.
+            var extended = roster
+            extended.voters.formUnion(proven.map(\.description))
+            extended.index = max(roster.index, replica.state.applied.index) &+ 1
+            rosters.append(extended)
+        }
+        if let newest = rosters.max(by: { $0.index < $1.index }) { replica.adopt(newest) }
     }
 
     /// Whether a node proves to be a voter, in case all voters that this node knows are gone. A worker can have certificates

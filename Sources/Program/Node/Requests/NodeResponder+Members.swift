@@ -222,9 +222,15 @@ extension NodeResponder {
             }
             if !force { try await checkQuorum(without: node.id, name, "demotes it") }
         }
+        let state = replica.state
+        var operations: [Transaction.Operation] = [.setRole(node.id, role)]
         // A demoted voter deletes its keys, but has known them.
-        try await submit(
-            [.setRole(node.id, role)] + (role == .learner ? noteSecrets(of: node, in: replica.state) : []), by: caller)
+        if role == .learner { operations += noteSecrets(of: node, in: state) }
+        // With a token that it has made, a worker could join again as a voter.
+        for token in state.tokens.values where role == .learner && state.topology.restrictsWorkers {
+            if token.issuers.first == node.id, !token.isExhausted { operations.append(.deleteToken(token.id)) }
+        }
+        try await submit(operations, by: caller)
         caller.audit("\(name) was made a \(role.word)")
     }
 
