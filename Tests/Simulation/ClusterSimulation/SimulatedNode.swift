@@ -32,6 +32,8 @@ final class SimulatedNode {
     private(set) var life = 0
     var tickLength = World.tick
     var pausedUntil: UInt64 = 0
+    /// The roster that it got when it joined, which is on its disk.
+    var firstRoster: World.Roster?
     var adoptedRoster: World.Roster?
     /// The life in which it last adopted the hostile worker's term.
     var lifeOfForgedTerm: Int?
@@ -62,7 +64,7 @@ final class SimulatedNode {
     func start(_ world: World, seed: UInt64) {
         life += 1
         wasTicked = false
-        adoptedRoster = nil
+        adoptedRoster = firstRoster
         pausedUntil = 0
         registers = disk.registers
         applied = disk.applied
@@ -127,11 +129,10 @@ final class SimulatedNode {
             opened[peer] = (info, registers.bytes)
             step(.opened(info, to: peer), world)
         case .readChunk(let peer, let position, let offset, let limit):
-            guard let snapshot = opened[peer], snapshot.info.position == position else {
+            guard let snapshot = opened[peer], snapshot.info.position == position, offset <= snapshot.bytes.count else {
                 return step(.closed(to: peer), world)
             }
             let end = min(snapshot.bytes.count, Int(offset) + limit)
-            guard offset <= UInt64(end) else { return step(.closed(to: peer), world) }
             let data = Array(snapshot.bytes[Int(offset)..<end])
             step(
                 .chunk(to: peer, position, offset: offset, data: data, isLast: end == snapshot.bytes.count), world)

@@ -135,12 +135,13 @@ extension World {
         if let leader = leaders.randomElement(using: &faultRandom) { operate(on: leader) }
     }
 
-    private func addEmptyNode() -> NodeID {
+    private func addEmptyNode(sponsor: SimulatedNode) -> NodeID {
         let id = NodeID(nextNodeID)
         nextNodeID += 1
         addNode(
             id,
-            SimulatedDisk(hard: HardState(), base: SnapshotInfo(position: .zero, members: Members()), entries: []))
+            SimulatedDisk(hard: HardState(), base: SnapshotInfo(position: .zero, members: Members()), entries: []),
+            sponsor: sponsor)
         return id
     }
 
@@ -158,7 +159,7 @@ extension World {
         switch hasRestores || deadDisk != nil || recovery != nil ? 6 : Int.random(in: 0..<7, using: &faultRandom) {
         case 0, 1:
             guard members.list.count < 6 else { return }
-            let id = addEmptyNode()
+            let id = addEmptyNode(sponsor: leader)
             target.set(id, Bool.random(using: &faultRandom) ? .joining : .voter)
         case 2:
             guard members.voters.count > 2, let gone = others.randomElement(using: &faultRandom) else { return }
@@ -169,7 +170,7 @@ extension World {
         case 4:
             // Several at once: one goes, one comes, one only listens from now on.
             guard let gone = others.randomElement(using: &faultRandom) else { return }
-            let id = addEmptyNode()
+            let id = addEmptyNode(sponsor: leader)
             target.set(gone, .learner)
             target.set(id, .voter)
         case 5:

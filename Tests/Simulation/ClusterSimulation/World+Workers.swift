@@ -56,6 +56,7 @@ extension World {
                 invariants.fail("a worker has raised the term of \(node.id) twice")
             }
             node.lifeOfForgedTerm = node.life
+            lastForgedElection = now
         }
     }
 

@@ -82,6 +82,8 @@ package final class World {
     var deadDisk: NodeID?
     /// One life in five has restricted workers.
     var hasWorkers: Bool { seed % 5 == 2 }
+    /// When the hostile worker last caused an election. It may do so once in each life of a member.
+    var lastForgedElection: UInt64 = 0
     /// One life in five has a recovery from a lost majority.
     var hasRecovery: Bool { seed % 5 == 4 }
     var recovery: Recovery?
@@ -224,8 +226,9 @@ package final class World {
 
     // MARK: - Members
 
-    func addNode(_ id: NodeID, _ disk: SimulatedDisk) {
+    func addNode(_ id: NodeID, _ disk: SimulatedDisk, sponsor: SimulatedNode? = nil) {
         let node = SimulatedNode(id: id, disk: disk)
+        node.firstRoster = sponsor.map(roster)
         nodes[id] = node
         restart(id)
     }
@@ -302,6 +305,9 @@ package final class World {
 
     /// Without faults everything must come to rest: a leader, one configuration, all members the same, clients served.
     private func checkProgress() {
+        if now < lastForgedElection + World.quietTime {
+            return events.add(.check, at: lastForgedElection + World.quietTime)
+        }
         for node in nodes.values.sorted(by: { $0.id < $1.id }) {
             note(
                 "\(node.id): \(node.raft.map { "\($0.status), commit \($0.commit), last \($0.last), base \($0.base.position.index), \($0.members.list.map { "\($0.id) \($0.role)" }) \($0.members.outgoing)" } ?? "down"), applied \(node.applied)"
