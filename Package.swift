@@ -253,8 +253,7 @@ let programLayer: [Target] = [
     target(
         "Program/Command",
         [
-            "Answers", "CLinux", "Client", "Consensus", "Console", "Datapath", "Diagnosis", "Doctor", "Editing",
-            "Endpoints",
+            "Answers", "CLinux", "Client", "Consensus", "Console", "Diagnosis", "Doctor", "Editing", "Endpoints",
             "Fields", "Founding", "Gateway", "HTTP", "Lab", "Linux", "Log", "Machines", "Manifest", "Netlink",
             "Reachability", "Store", "TLS", "Topology", "Wire", argumentParser, nioCore, nioHTTP, nioPosix,
         ], small),

@@ -9,7 +9,7 @@ extension Raft {
 
     package func isWorker(_ node: NodeID) -> Bool {
         guard let trustedVoters else { return false }
-        return !trustedVoters.contains(node) && !log.mayVote(node, since: commit)
+        return !trustedVoters.contains(node) && !log.mayVote(node, since: commit) && members.role(of: node) != .joining
     }
 
     mutating func admits(_ message: Message) -> Bool {

@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 import Answers
 import Client
-import Datapath
 import Doctor
 import Founding
 import Store
@@ -13,13 +12,11 @@ extension Founding.Node {
     private var tunnelFamily: AddressFamily? { tunnelAddress.flatMap { IPAddress($0) }?.family }
 
     func encryptionWarnings() -> [String] {
-        guard let tunnelFamily else { return [] }
-        do { try KernelDatapath.requireEncryption(in: [tunnelFamily]) } catch {
-            return [
-                "warning: this host's kernel \(error.reason), so it will use the slower userspace datapath: \(error.remedy)"
-            ]
-        }
-        return []
+        guard let failure = tunnelFamily.flatMap(HostSurvey.encryptionFailure) else { return [] }
+        return [
+            "warning: this host's kernel can't encrypt (\(failure)), so its node will use the slower userspace datapath: "
+                + "check that /etc/modprobe.d allows xfrm_user, xfrm_interface, esp4, esp6 and chacha20poly1305"
+        ]
     }
 
     /// Tests the port of encrypted tunnels with the first node of the token that takes part.

@@ -25,12 +25,16 @@ extension World {
         guard hasWorkers, node.raft != nil else { return }
         if node.raft?.status.leader == nil, Int.random(in: 0..<20, using: &workerRandom) == 0 {
             for other in nodes.values.sorted(by: { $0.id < $1.id }) where other.raft != nil {
-                let theirs = roster(of: other)
-                guard theirs.voters.contains(other.id), theirs.index > roster(of: node).index,
-                    cuts.isDisjoint(with: [Cut(from: node.id, to: other.id), Cut(from: other.id, to: node.id)])
+                guard cuts.isDisjoint(with: [Cut(from: node.id, to: other.id), Cut(from: other.id, to: node.id)]),
+                    other.raft?.members.isVoter(other.id) == true
                 else { continue }
-                if theirs.voters != roster(of: node).voters { count("roster adopted") }
-                node.adoptedRoster = theirs
+                let (own, theirs) = (roster(of: node), roster(of: other))
+                if theirs.index > own.index {
+                    if theirs.voters != own.voters { count("roster adopted") }
+                    node.adoptedRoster = theirs
+                } else if !own.voters.contains(other.id) {
+                    node.adoptedRoster = Roster(index: own.index + 1, voters: own.voters.union([other.id]))
+                }
             }
         }
         let voters = roster(of: node).voters

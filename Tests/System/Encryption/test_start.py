@@ -12,7 +12,7 @@ pytestmark = mark.encryption
 def warnings(lan, name, *arguments):
     options = lan.place(name)
     done = subprocess.run(lan.places[name].command(lan.binary, "cluster", *arguments, *options), capture_output=True, text=True, check=True)
-    return [line for line in done.stderr.splitlines() if "warning" in line and "kernel" not in line]
+    return [line for line in done.stderr.splitlines() if "warning" in line]
 
 
 def test_init_warns_unless_the_operator_has_chosen(lan):

@@ -8,6 +8,7 @@ enum Neighborhood {
     static let manifest = """
         hosts: { h1: { address: 192.0.2.1 }, veiled-host: { address: 192.0.2.2 } }
         tenantLimits: {}
+        restrictWorkers: false
         tenants:
           provider:
             bridges:

@@ -13,7 +13,7 @@ import Topology
         ("hosts/h1", #"{"rate": "10G"}"#, false),
         ("zones/default", #"{"mtu": 9000}"#, false),
         ("tenant-defaults/default", #"{"limits": {"ports": 9}}"#, false),
-        ("cluster-settings/default", #"{"restrictWorkers": false}"#, false),
+        ("cluster-settings/default", #"{"restrictWorkers": true}"#, false),
         ("bridges/acme/web", #"{"enabled": false, "dns": {"ttl": 5}}"#, true),
         ("bridges/acme/web", #"{"dns": {"forward": "198.51.100.53"}}"#, false),
         ("bridges/acme/web", #"{"qos": {"egress": "10M"}}"#, false),
