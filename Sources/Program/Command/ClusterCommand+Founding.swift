@@ -167,7 +167,18 @@ extension ClusterCommand {
             }
             let request = TokenRequest(seconds: seconds, role: role, uses: uses > 1 ? UInt16(uses) : nil)
             let token: TokenAnswer = try await client.value("POST", "/v1/cluster/tokens", body: request)
+            if role == "auto" { await warnOfNewVoter() }
             try output.show(token) { print(token.token ?? "") }
+        }
+
+        private func warnOfNewVoter() async {
+            guard let cluster: ClusterAnswer = try? await client.value("GET", "/v1/cluster"),
+                cluster.restrictsWorkers == true,
+                cluster.nodes.count(where: { $0.wanted == NodeRecord.Role.voter.word }) < ClusterState.automaticVoters
+            else { return }
+            note(
+                "warning: this token admits a voter, which controls the whole cluster; for a worker, pass --role learner"
+            )
         }
 
         private static func row(_ token: TokenAnswer) -> [String] {

@@ -62,8 +62,9 @@ extension ClusterCommand {
 
         func validate() throws {
             if (token == nil) == (tokenFile == nil) { throw ValidationError("pass either a token or --token-file") }
-            if rejoin, ifNeeded || underlay != nil || node.address != nil {
-                throw ValidationError("--rejoin keeps the node's settings: omit --if-needed, --underlay and --address")
+            if rejoin, ifNeeded || underlay != nil || node.address != nil || node.tunnelAddress != nil {
+                throw ValidationError(
+                    "--rejoin keeps the node's settings: omit --if-needed, --underlay and the addresses")
             }
             if underlay == "-", tokenFile ?? token == "-" {
                 throw ValidationError("the token and --underlay can't both come from standard input")
@@ -114,6 +115,17 @@ extension ClusterCommand {
         private func replaceNode(_ token: Founding.Token) async throws {
             let directory = NodeDirectory(node.data)
             let old = try directory.identity()
+            try node.refuseChanges(of: old)
+            if directory.successor.isInUse {
+                throw Complaint(
+                    "\(old.name) has already rejoined", remedy: "start its node, or wait a few seconds for it to switch"
+                )
+            }
+            if try await Founding.membership(of: directory, in: token) == .member {
+                throw Complaint(
+                    "\(old.name) is still a member of that cluster",
+                    remedy: "to replace it, first run selvage cluster remove \(old.name)")
+            }
             let new = Founding.Node(
                 name: old.name, peerAddress: old.peerAddress, apiAddress: old.apiAddress,
                 tunnelAddress: old.tunnelAddress)

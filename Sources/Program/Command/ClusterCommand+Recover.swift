@@ -48,7 +48,8 @@ extension ClusterCommand {
             try output.show(done) {
                 print("The cluster accepts changes again, and \(done.node) is its leader.")
                 for (label, names) in [
-                    ("Removed; wipe them before they join again", done.removed), ("Voters", done.voters),
+                    ("Removed; they can return with selvage cluster join --rejoin", done.removed),
+                    ("Voters", done.voters),
                     ("Lost their latest changes", done.rolledBack),
                     ("Didn't respond; start them before any removed node", done.silent),
                 ] where !names.isEmpty {
@@ -91,7 +92,7 @@ extension ClusterCommand {
                         Kept: revision \(done.revision) of the topology\(done.unsure > 0 ? ", and \(done.unsure) entries that the cluster may not have committed" : "").
                         Lost: changes that the other nodes committed and \(identity.name) hadn't received.
                         Start it:             \(ClusterCommand.start(data))
-                        Wipe and join again:  \(done.lost.isEmpty ? "none" : done.lost.joined(separator: ", "))
+                        Join with --rejoin:   \(done.lost.isEmpty ? "none" : done.lost.joined(separator: ", "))
                         """)
             }
         }

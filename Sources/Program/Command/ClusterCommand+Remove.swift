@@ -42,7 +42,7 @@ extension ClusterCommand {
                 var secrets: [SecretAnswer]
             }
             try output.show(Shown(removed: node, secrets: secrets)) {
-                print("\(node) was removed; stop its node, and wipe its directory before it joins again")
+                print("\(node) was removed; stop its node, or let it return with selvage cluster join TOKEN --rejoin")
                 print("hosts of version 0.7 or later exchange no tunnel packets with it from now on")
                 print("if it won't return, run: selvage delete host \(node)")
                 print("secrets that the node had access to:")

@@ -146,7 +146,7 @@ struct ClusterCommand: AsyncParsableCommand {
             note(
                 lines: """
                     note: a former voter may still know the CA's key, and the credentials that were created through it
-                        if you no longer trust it: selvage cluster revoke \(node), then selvage cluster certs --rotate
+                        if you no longer trust it: selvage cluster revoke \(node), then selvage cluster certs --rotate --grace-days 0
                     """)
         }
     }

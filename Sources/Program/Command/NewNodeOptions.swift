@@ -95,6 +95,19 @@ struct NewNodeOptions: ParsableArguments {
         return identity
     }
 
+    /// For `--rejoin`, which keeps a node's name and ports. An option at its default counts as omitted.
+    func refuseChanges(of identity: NodeDirectory.Identity) throws {
+        let defaults = try Self.parse([])
+        let settings: [(option: String, isGiven: Bool, isKept: Bool)] = [
+            ("--name", name != defaults.name, name == identity.name),
+            ("--peer-port", peerPort != defaults.peerPort, peerPort == splitAddress(identity.peerAddress)?.port),
+            ("--api-port", apiPort != defaults.apiPort, apiPort == splitAddress(identity.apiAddress)?.port),
+        ]
+        if let changed = settings.first(where: { $0.isGiven && !$0.isKept }) {
+            throw Complaint("--rejoin keeps the node's settings: omit \(changed.option)", ExitStatus.usage)
+        }
+    }
+
     func mismatch(_ difference: String) -> Complaint {
         Complaint(
             "\(data): the existing node \(difference)",

@@ -142,12 +142,16 @@ def test_a_survivor_rejoins_a_cluster_that_was_founded_anew(cluster):
         cluster.join(name, "n1", "--role", "learner")
         cluster.wait_until_ready(name)
     former = cluster.status("n1")["cluster"]
+    rejoin = "cluster", "join", "--rejoin", "--data", cluster.data("n3")
+    for options, words in ([], "still a member"), (["--name", "other"], "omit --name"):
+        with raises(Refused, match=words):
+            cluster.run(*rejoin, cluster.ask("n1", "cluster", "token"), *options)
     cluster.kill("n1")
     cluster.restart("n2")
     cluster.kill("n2")
     cluster.run("cluster", "recover", "--cluster", former, "--data", cluster.data("n2"))
     cluster.start("n2")
     cluster.wait_until_ready("n2")
-    cluster.run("cluster", "join", "--rejoin", cluster.ask("n2", "cluster", "token"), "--data", cluster.data("n3"))
+    cluster.run(*rejoin, cluster.ask("n2", "cluster", "token"))
     wait_until(lambda: cluster.roles("n3") == {"n2": "voter", "n3": "voter"}, "the new membership of n3")
     assert json.loads(Path(cluster.data("n3"), "former/node.json").read_text())["cluster"] == former

@@ -5,7 +5,7 @@ import Topology
 /// Operations on nodes, tokens, authorities and keys.
 extension ClusterState {
     /// Number of voters up to which joining nodes become voters by default.
-    static let automaticVoters = 5
+    package static let automaticVoters = 5
     /// Maximum number of tokens.
     static let tokenLimit = 1000
 
