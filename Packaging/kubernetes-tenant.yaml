@@ -26,6 +26,7 @@ rules:
   - { apiGroups: [""], resources: [namespaces, nodes, pods, services], verbs: [list, watch] }
   - { apiGroups: [discovery.k8s.io], resources: [endpointslices], verbs: [list, watch] }
   - { apiGroups: [networking.k8s.io], resources: [networkpolicies], verbs: [list, watch] }
+  - { apiGroups: [policy.networking.k8s.io], resources: [clusternetworkpolicies], verbs: [list, watch] }
   - { apiGroups: [""], resources: [services/status], verbs: [patch] }
   - { apiGroups: [""], resources: [events], verbs: [create] }
 ---

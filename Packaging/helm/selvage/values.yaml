@@ -10,6 +10,8 @@ serviceNetworks: []
 reach: []
 # External networks that reach pods and ClusterIPs through the nodes. Pods connect to them without SNAT.
 routedNetworks: []
+# DNS servers whose replies count for domainNames in ClusterNetworkPolicies. Default: NodeLocal DNSCache and kube-dns.
+dnsServers: []
 # Whether Services may use externalIPs. Anyone who can create such a Service can intercept traffic to any address.
 externalIPs: true
 # Limits what root on a worker can change to that worker and its pods.

@@ -26,6 +26,12 @@ package struct Sighting: Codable, Sendable {
         package var vipOrigin: String?
         /// The origins of the policies that allowed the packets, or that didn't.
         package var policies: [String]?
+        /// The rules of ClusterNetworkPolicies among them, by the policy's origin.
+        package var policyRules: [String: String]?
+        /// A DNS name for which the sender has resolved the destination.
+        package var domain: String?
+        /// The name in a DNS query that the sender's security groups have blocked.
+        package var query: String?
         /// The program that manages the rule.
         package var ruleOwner: String?
         /// In the view `map`: the nodes that the two ports belong to, such as `group:shop/web`.

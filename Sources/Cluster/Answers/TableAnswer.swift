@@ -17,6 +17,7 @@ package struct RouteAnswer: Codable, Sendable {
     package var router: String
     package var to: String
     package var from: String?
+    package var fromGroup: String?
     /// Gateways, `blackhole`, `reject` or `hosts`.
     package var via: [String]
     package var port: String?

@@ -14,6 +14,10 @@ package struct TraceDenial: Codable, Sendable {
     /// The destination port.
     package var port: UInt16?
     package var icmpType: UInt16?
+    /// A DNS name for which the sender has resolved the destination, or the name in a blocked query.
+    package var domain: String?
+    /// Set if the packet is a DNS query for ``domain``, so that the service behind the name is unknown.
+    package var isQuery: Bool?
 
     package init(list: String, objects: [String], rule: String, protocol: String, source: String, destination: String) {
         self.list = list

@@ -20,6 +20,7 @@ struct PortBudgets {
     var answers: [PortIndex: EventBudget] = [:]
     /// DNS queries and metadata requests to other servers.
     var questions: [Tag: EventBudget] = [:]
+    var nameRows: [Tag: EventBudget] = [:]
     var logLines: [RuleReference: EventBudget] = [:]
     var refusals: [PortIndex: RefusalWatch] = [:]
     var trackedUpcalls: [PortIndex: BusyWatch] = [:]

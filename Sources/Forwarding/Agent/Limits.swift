@@ -50,6 +50,8 @@ package enum AgentLimits {
     package static let answersPerSecond = 20_000
     /// Forwarded DNS queries and metadata requests a second, for each port and packet thread.
     package static let questionsPerSecond = 5000
+    /// Rows of resolved names that the DNS replies for one port may store or renew per second.
+    package static let nameRowsPerSecond = 100_000
     /// TCP connections for DNS and metadata, of a port and of a host. A new one replaces the one unused for longest.
     static let (bridgeConnectionsPerPort, bridgeConnections) = (32, 2048)
     /// Unanswered questions of such a connection. Beyond them, further data waits.

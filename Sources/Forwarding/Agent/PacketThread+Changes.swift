@@ -46,7 +46,7 @@ extension PacketThread {
                     reply(to: message, flows: [])
                 }
             case .check(let id, let reply): reply.put(flows.find(id).map { isStale(flows[$0]) } ?? false)
-            case .deliver(let answer, let question): deliver(answer, to: question, thread, generation: 0)
+            case .deliver(let answer, let question): deliverForwarded(answer, to: question, thread)
             case .deliverPage(let response, let page): deliver(response, to: page, thread, generation: 0)
             case .deliverAll(let frames, let port):
                 guard let index = epoch.fabric.port(port) else { continue }

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 import Datapath
 import Fabric
+import FlowState
+import FlowTables
 import Simulation
 import Topology
 import Wire
@@ -32,7 +34,11 @@ extension PacketThread {
         for question in questions {
             // One segment may hold many questions, so each counts. Clients don't repeat them by TCP, so each gets an answer.
             let failure = question.query.answer(code: .failure, isOwn: false)
-            let answer = mayAnswer(port) ? simulator.answer(to: question) : failure
+            var answer: [UInt8]? = failure
+            if mayAnswer(port) {
+                answer = simulator.answer(to: question)
+                if simulator.verdict.blockedName != nil { countBlockedQuery(question, at: port) }
+            }
             if answer == nil, forward(question) { continue }
             deliver(answer ?? failure, to: question, thread, generation: generation)
         }
@@ -55,8 +61,28 @@ extension PacketThread {
         send(bridgeConnections.withLock { $0.answer(response, to: page, now: now) }, thread, generation: generation)
     }
 
+    /// Sends a machine another server's answer. Its addresses are stored first, because the machine may connect at once.
+    func deliverForwarded(_ answer: [UInt8], to question: NameQuestion, _ thread: any DatapathThread) {
+        guard state.storesNames else { return deliver(answer, to: question, thread, generation: 0) }
+        var news: Set<Tag> = []
+        var newEntries = NewLogEntries()
+        let port = question.client.port
+        var budget = budgets.nameRows[port] ?? EventBudget(perSecond: AgentLimits.nameRowsPerSecond)
+        let isStored = simulator.forEachRow(of: answer, to: question) { [state, now] row, terms in
+            let outcome = budget.take(now: now) ? state.learn(row, terms, now: now, newEntries: &newEntries) : .refused
+            if outcome == .news { news.insert(row.tag) }
+            return outcome != .refused || !terms.isMatched
+        }
+        budgets.nameRows[port] = budget
+        if !isStored { state.shortages.note(Shortage(.names, of: port)) }
+        if !news.isEmpty { announce(news) }
+        let reply = isStored ? answer : question.query.answer(code: .failure, isOwn: false)
+        deliver(reply, to: question, thread, generation: 0)
+        replicate(newEntries, news: [])
+    }
+
     /// Sends a machine the answer to its question.
-    func deliver(_ answer: [UInt8], to question: NameQuestion, _ thread: any DatapathThread, generation: Int) {
+    private func deliver(_ answer: [UInt8], to question: NameQuestion, _ thread: any DatapathThread, generation: Int) {
         guard question.connection == nil else {
             let replies = bridgeConnections.withLock { $0.answer(answer, to: question, now: now) }
             return send(replies, thread, generation: generation)

@@ -89,6 +89,8 @@ package struct PortRecord: Sendable {
     package var isInSegment = false
     /// Whether it has servers in ``FabricTables/dhcpServers``.
     package var relaysDHCP = false
+    /// Whether it has servers in ``FabricTables/dnsProxies``.
+    package var hasDNSProxy = false
     package var side = PortSide.machine
     /// Whether it is a router's port that is linked to a ``SharedBridge`` of others.
     package var isGuest = false

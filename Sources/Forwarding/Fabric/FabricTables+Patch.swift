@@ -22,6 +22,9 @@ extension FabricTables {
         policy.updateVIPs(difference.affectedVIPs(in: topology), from: previous.topology, to: topology)
         policy.updateSecurity(topology, difference.securityGroups)
         policy.updateMembers(difference.ports, topology)
+        domains.update(
+            topology, chains: difference.chains, groups: difference.securityGroups,
+            networks: difference.tenantsWithOtherNetworks)
         let linkedBridges = LinkedBridges(previous.topology, topology)
 
         // Declared stations are removed and added again: those at changed ports, and those of all bridges that links join to
@@ -64,6 +67,7 @@ extension FabricTables {
         }
         var bridgesToFill = difference.bridges
         var routersToFill = difference.routers.union(difference.routes.keys)
+        routersToFill.formUnion(difference.podRouters(in: topology))
         for path in touched {
             let was = previous.topology.ports[path]
             let port = topology.ports[path]
@@ -153,6 +157,7 @@ extension FabricTables {
         if record.tunnelKey != 0 { portOfKey.remove(UInt64(record.tunnelKey), index) }
         daemonPeers[index] = nil
         dhcpServers[index] = nil
+        dnsProxies[index] = nil
         segments.remove(index)
         tunnelEnds.set(nil, of: index)
         granted[index] = nil
@@ -183,6 +188,7 @@ extension FabricTables {
         policy.removeTranslation(of: path)
         answeredByRouter[index] = nil
         exits[index] = nil
+        groupRouteExceptions[.router(path)] = nil
         hairpins.update(index, [], ports)
         routers[Int(index)].translation = -1
         (routers[Int(index)].root4, routers[Int(index)].root6, routers[Int(index)].size) = (-1, -1, 0)

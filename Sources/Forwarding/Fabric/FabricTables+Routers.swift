@@ -9,7 +9,12 @@ extension FabricTables {
         var entries: [(prefix: Prefix, route: RouteRecord)] = []
         let own = portsOfRouter[Int(index)]
         for index in own where ports[Int(index)].isEnabled { addConnected(index, &entries) }
-        for route in router.routes { addStatic(route, own, &entries) }
+        for route in router.routes { addStatic(route, of: router.path.tenant, own, &entries) }
+        if case let exceptions = Self.groupRouteExceptions(of: router, in: topology),
+            exceptions != nil || !groupRouteExceptions.isEmpty
+        {
+            groupRouteExceptions[.router(router.path)] = exceptions
+        }
         for index in own where !farGateways.isEmpty { farGateways[index] = nil }
         for case (_, let route) in entries where route.action == .forward && !route.gateway.isUnspecified {
             let port = ports[Int(route.port)]
@@ -58,6 +63,13 @@ extension FabricTables {
         routers[Int(index)] = record
     }
 
+    /// Hosts, link-local services, and the networks that reach pods through the hosts all keep host egress.
+    private static func groupRouteExceptions(of router: Router, in topology: Topology) -> AddressGroupProgram? {
+        guard router.routes.contains(where: { $0.group != nil }) else { return nil }
+        let routed = topology.kubernetesCluster(of: router.path.tenant)?.settings.routedNetworks ?? []
+        return AddressGroupProgram(.tunnelEnds, topology.hostNetworks.union(Topology.linkLocal + routed))
+    }
+
     mutating func fillHairpins(_ index: Int32, _ router: Router, _ topology: Topology) {
         let hairpins = topology.hairpins(of: router).compactMap { path -> (port: Int32, bridge: Int32)? in
             guard let port = self.index(of: path), ports[Int(port)].attachment == .peer else { return nil }
@@ -73,11 +85,13 @@ extension FabricTables {
             var source: IPAddress
             var sourceLength: UInt8
             var weight: UInt16
+            var group: UInt64
         }
         var ports: [Cost: [Int32]] = [:]
         for (prefix, route) in entries where route.action == .forward && !route.gateway.isUnspecified {
             let cost = Cost(
-                destination: prefix, source: route.source, sourceLength: route.sourceLength, weight: route.weight)
+                destination: prefix, source: route.source, sourceLength: route.sourceLength, weight: route.weight,
+                group: route.group)
             ports[cost, default: []].append(route.port)
         }
         let shared = Set(ports.values.filter { $0.count > 1 }.joined())
@@ -149,13 +163,21 @@ extension FabricTables {
     }
 
     private func addStatic(
-        _ route: Route, _ own: [Int32], _ entries: inout [(prefix: Prefix, route: RouteRecord)]
+        _ route: Route, of tenant: String, _ own: [Int32], _ entries: inout [(prefix: Prefix, route: RouteRecord)]
     ) {
         let family = route.destination.family
         var record = RouteRecord(
             action: .forward, sourceLength: UInt8(route.source?.length ?? 0), weight: route.weight, port: -1,
             source: route.source?.address ?? IPAddress(high: 0, low: 0, family: family),
             gateway: IPAddress(high: 0, low: 0, family: family), identity: stableHash(route.name))
+        if let group = route.group {
+            record.group = Tag.portGroup(DevicePath(tenant: tenant, name: group)).bits
+            // Without a working gateway, the group's packets must not leave by another route with another address.
+            var lastResort = record
+            (lastResort.action, lastResort.weight) = (.blackhole, .max)
+            entries.append((route.destination, lastResort))
+            record.weight = min(record.weight, .max - 1)
+        }
         switch route.nextHop {
         case .blackhole: record.action = .blackhole
         case .reject: record.action = .reject
@@ -190,6 +212,14 @@ extension Route {
             case .blackhole: "blackhole"
             case .reject: "reject"
             }
-        return "\(destination) from \(source?.description ?? "all") \(hop)"
+        return "\(destination) from \(source?.description ?? "all") \(hop)" + (group.map { " group \($0)" } ?? "")
+    }
+}
+
+extension Fabric {
+    /// Whether a router's `fromGroup` routes skip a destination, and how many of its leading bits decide that.
+    @inline(never)
+    package func groupRoutesSkip(_ address: IPAddress, in router: Tag) -> (isMember: Bool, bits: Int) {
+        tables.groupRouteExceptions[router]?.view.holds(address) ?? (false, 0)
     }
 }

@@ -36,6 +36,11 @@ package struct FabricTables: Sendable {
     /// The single addresses in ``allowed`` of ports in security groups, on each bridge that has some.
     var allowedOnBridge: [Int32: Set<IPAddress>] = [:]
     package var policy = PolicyTables()
+    var domains = DomainTables()
+    /// The `dnsProxy` of each port that has one.
+    package var dnsProxies: [Int32: [IPAddress]] = [:]
+    /// For each router with `fromGroup` routes, the destinations that these routes don't apply to.
+    var groupRouteExceptions: [Tag: AddressGroupProgram] = [:]
     /// Locations of declared MACs.
     var stations = ProbingTable<StationSlot>()
     /// Locations of declared addresses.
@@ -97,6 +102,7 @@ package struct FabricTables: Sendable {
         policy.updatePools(topology, Set(topology.pools.keys), on: localHost)
         policy.updateVIPs(Set(topology.vips.keys), from: Topology(), to: topology)
         policy.updateSecurity(topology, Set(topology.securityGroups.keys))
+        domains.update(topology, chains: Set(topology.chains.keys), groups: Set(topology.securityGroups.keys))
         for path in topology.bridges.keys.sorted() { placeBridge(path) }
         for path in topology.routers.keys.sorted() { placeRouter(path) }
         let all = topology.ports.sortedWithDaemons
@@ -242,6 +248,8 @@ package struct FabricTables: Sendable {
         if segments.segments[index] != port.segment { segments.segments[index] = port.segment }
         record.relaysDHCP = !port.dhcpRelay.isEmpty
         if record.relaysDHCP || old.relaysDHCP { dhcpServers[index] = record.relaysDHCP ? port.dhcpRelay : nil }
+        record.hasDNSProxy = !port.dnsProxy.isEmpty
+        if record.hasDNSProxy || old.hasDNSProxy { dnsProxies[index] = record.hasDNSProxy ? port.dnsProxy : nil }
         record.mac = port.mac
         if port.learnsMAC {
             record.macSource = port.learnedAt != nil ? .learned : port.awaitsMAC ? .awaited : .configured

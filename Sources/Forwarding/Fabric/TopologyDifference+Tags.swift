@@ -20,6 +20,8 @@ extension TopologyDifference {
                 Self.tags(of: .addressGroup(path), from: old.addressGroups[path], to: new.addressGroups[path]))
         }
         tags.formUnion(securityTags)
+        tags.formUnion(tenantsWithOtherNetworks.map { .ownNetworks(of: .tenant($0)) })
+        tags.formUnion(podRouters(in: new).map(Tag.router))
         tags.formUnion(vipTags(from: old, to: new))
         tags.formUnion(serviceTags(from: old, to: new))
         if !mirrors.isEmpty { tags.formUnion(mirrorTags(from: old, to: new)) }
@@ -85,6 +87,14 @@ extension TopologyDifference {
             }
         }
         return tags
+    }
+
+    /// The routers with `fromGroup` routes in tenants whose Kubernetes settings changed, which those routes depend on.
+    func podRouters(in new: Topology) -> [DevicePath] {
+        let tenants = self[KubernetesCluster.kind].map(\.tenant)
+        if tenants.isEmpty { return [] }
+        return new.routers.values.filter { tenants.contains($0.path.tenant) && $0.routes.contains { $0.group != nil } }
+            .map(\.path)
     }
 
     private static func tags(of group: Tag, from old: AddressGroup?, to new: AddressGroup?) -> Set<Tag> {

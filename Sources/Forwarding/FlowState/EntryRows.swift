@@ -7,7 +7,7 @@ extension EntryKey: LearnedKey {
     static var kind: RowKind { .entry }
     static var limits: LearnedLimits { (StateLimits.records, StateLimits.recordsPerTenant) }
     static var decidesFlows: Bool { false }
-    static var logEntries: Int { 2 }
+    var logEntries: Int { 2 }
     static func lifetime(_ value: EntryRecord) -> UInt64 { UInt64(value.lifetimeSeconds) * 1_000_000_000 }
     /// The later answered connection wins. An unanswered one may be forged, or have collided at its server.
     static func rank(_ value: EntryRecord, _ stamp: RowStamp) -> UInt64? {

@@ -33,6 +33,7 @@ enum JournalView {
             CASE WHEN \(flow) THEN CASE WHEN \(isV6) THEN \(v6(11)) ELSE \(v4(11)) END \
             WHEN \(kind) = 3 THEN lower(hex(substr(row, 2, 6))) \
             WHEN \(kind) = 9 THEN CASE WHEN \(isV6) THEN \(v6(3)) ELSE \(v4(3)) END || '/' || (\(number(2))) \
+            WHEN \(kind) = 13 AND \(number(2)) = 0 THEN CASE WHEN \(isV6) THEN \(v6(3)) ELSE \(v4(3)) END \
             WHEN \(kind) IN (4, 5, 6, 8, 11, 12) THEN CASE WHEN \(isV6) THEN \(v6(2)) ELSE \(v4(2)) END END AS source, \
             CASE WHEN \(flow) THEN CASE WHEN \(isV6) THEN \(number(43, 2)) ELSE \(number(19, 2)) END END AS sourcePort, \
             CASE WHEN \(flow) THEN CASE WHEN \(isV6) THEN \(v6(27)) ELSE \(v4(15)) END END AS destination, \

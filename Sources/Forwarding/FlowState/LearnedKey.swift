@@ -34,7 +34,7 @@ protocol LearnedKey: Hashable, Sendable {
     /// Whether the entry ends with a workload. `ends` tells that for two addresses in a zone.
     func isEnded(_ value: Value, _ ends: (IPAddress, IPAddress, _ zone: Tag) -> Bool) -> Bool
     /// A datagram has room for a fixed number of log entries, so a large row takes several.
-    static var logEntries: Int { get }
+    var logEntries: Int { get }
     /// The shortest time between two replications of an unchanged entry.
     static func repeatInterval(_ value: Value) -> UInt64
     /// What a full table lacks.
@@ -60,7 +60,7 @@ extension LearnedKey {
     static var notesLosers: Bool { false }
     func excludes(_ value: Value, _ other: Self, _ otherValue: Value) -> Bool { false }
     func isEnded(_ value: Value, _ ends: (IPAddress, IPAddress, _ zone: Tag) -> Bool) -> Bool { false }
-    static var logEntries: Int { 1 }
+    var logEntries: Int { 1 }
     static func repeatInterval(_ value: Value) -> UInt64 { lifetime(value) / 8 }
     static var resource: Shortage.Resource {
         switch kind {
@@ -74,6 +74,7 @@ extension LearnedKey {
         case .route: .routes
         case .entry: .records
         case .loan, .block: .loans
+        case .name: .names
         }
     }
     static func validity(_ value: Value) -> UInt64? { nil }

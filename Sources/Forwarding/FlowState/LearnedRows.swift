@@ -234,7 +234,7 @@ final class LearnedRows<Key: LearnedKey>: RowTable {
     }
 
     private func announce(_ state: inout State, _ place: Int32, _ newEntries: inout NewLogEntries) {
-        for _ in 0..<Key.logEntries {
+        for _ in 0..<state.entries[Int(place)].key.logEntries {
             state.entries[Int(place)].entry = replicationLog.append(RowHandle(Key.kind, place), true, &newEntries)
         }
     }

@@ -30,6 +30,8 @@ package enum RowKind: UInt8, Sendable, CaseIterable {
     case loan = 11
     /// Lent blocks of SNAT ports (``BlockKey``), from command format 16 on.
     case block = 12
+    /// DNS names that ports have resolved (``ResolvedName``), from the same format on.
+    case name = 13
 }
 
 /// A row's table and its place there. The replication log stores it as `bits`.

@@ -43,6 +43,13 @@ package enum StateLimits {
     package static let routesPerUplink = 1_048_576
     /// Lifetime of a learned route without a refresh.
     package static let routeLifetimeNanoseconds: UInt64 = 3_600_000_000_000
+    /// Rows of resolved names: one for each port, name and address.
+    package static let names = 262_144
+    package static let namesPerPort = 16_384
+    /// A port's rows of names that no rule matches. They get no room once the table is a quarter full.
+    package static let unmatchedNamesPerPort = 1024
+    /// Seconds beyond the TTL for the new rows of a port that has used half of its limit.
+    package static let crowdedNameGrace: UInt32 = 60
     /// Neighbors that are marked unreachable.
     package static let unreachableEntries = 16_384
     /// Time before its expiry when a learned entry in use is confirmed. A neighbor is probed 22 s after its last answer, or 27 s

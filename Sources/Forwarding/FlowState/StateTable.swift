@@ -28,6 +28,8 @@ package final class StateTable: FlowStateView {
     let entries: LearnedRows<EntryKey>
     let loans: LearnedRows<LoanKey>
     let blocks: LearnedRows<BlockKey>
+    let names: LearnedRows<ResolvedName>
+    let nameShares = NameShares()
     let entryCounts = EntryCounts()
     let lentPorts = LentPorts()
     package let clientMoves = ClientMoves()
@@ -68,6 +70,7 @@ package final class StateTable: FlowStateView {
         leases = LearnedRows(replicationLog, shortages, changed: displacedLeases.note)
         healths = LearnedRows(replicationLog, shortages)
         groups = LearnedRows(replicationLog, shortages)
+        names = LearnedRows(replicationLog, shortages, changed: nameShares.note)
         routes = LearnedRows(replicationLog, shortages) { [routeNews] key, _, _ in routeNews.add(key) }
         entries = LearnedRows(replicationLog, shortages, ended: ended) {
             [entryCounts, lentPorts, clientMoves] key, old, new in
@@ -107,6 +110,7 @@ package final class StateTable: FlowStateView {
         case .entry: entries
         case .loan: loans
         case .block: blocks
+        case .name: names
         }
     }
 

@@ -55,6 +55,10 @@ package protocol FlowStateView: AnyObject, Sendable {
     /// Members of a multicast group; for the group of all zeros, its multicast routers.
     func members(of group: IPAddress, vlan: UInt16, bridge: Tag) -> [GroupMember]
     func isMember(_ member: GroupMember) -> Bool
+    /// The names for which a port has received an answer. See ``ResolvedName``.
+    func names(of answer: ResolvedName.Answer, at port: Tag) -> [String]
+    /// Whether a port has resolved any name.
+    func hasNames(at port: Tag) -> Bool
     /// Whether packets to a host arrive, as far as is known. Verdicts that depend on it have ``Tag/path(host:)``.
     func canReach(_ host: Tag) -> Bool
     /// Whether the failure of a host that can't be reached is confirmed. Decisions that outlast a brief silence wait for that.
@@ -113,6 +117,8 @@ extension FlowStateView {
     package func port(leasing address: IPAddress, bridge: Tag) -> Tag? { nil }
     package func members(of group: IPAddress, vlan: UInt16, bridge: Tag) -> [GroupMember] { [] }
     package func isMember(_ member: GroupMember) -> Bool { false }
+    package func names(of answer: ResolvedName.Answer, at port: Tag) -> [String] { [] }
+    package func hasNames(at port: Tag) -> Bool { false }
     package func canReach(_ host: Tag) -> Bool { true }
     package func hasFailed(_ host: Tag) -> Bool { false }
     package func isStopped(_ host: Tag) -> Bool { false }

@@ -9,7 +9,7 @@ package struct Shortage: Hashable, Sendable {
         case tenantConnections, portConnections, tenantTranslations, portTranslations
         /// A host's tables.
         case connections, translations, conntrack, records, replicas
-        case stations, leases, affinities, groups, routes, healths
+        case stations, leases, affinities, groups, routes, healths, names
         case sourcePorts, serverPorts, loans, flows
         /// Queues.
         case neighborQueries, heldPackets, dnsQueries, metadataRequests
@@ -35,6 +35,7 @@ package struct Shortage: Hashable, Sendable {
             case .groups: "the limit of multicast memberships"
             case .routes: "the limit of learned routes"
             case .healths: "the limit of health check results"
+            case .names: "the limit of resolved names"
             case .sourcePorts: "the end of its SNAT ports"
             case .loans: "the limit of SNAT port groups on the fast path"
             case .flows: "its share of the host's flow table"

@@ -31,9 +31,7 @@ package struct EgressPolicy: Sendable, Equatable {
     static let privateNetworks = networks(
         "10.0.0.0/8", "100.64.0.0/10", "172.16.0.0/12", "192.168.0.0/16", "198.18.0.0/15", "240.0.0.0/4", "fc00::/7",
         "fec0::/10")
-    /// Metadata services outside the link-local networks: of AWS, Google, Alibaba and Azure.
-    private static let providers = networks(
-        "fd00:ec2::/64", "fd20:ce::254/128", "100.100.100.200/32", "168.63.129.16/32")
+    private static let providers = Topology.cloudMetadata
     private static let usualMetadata = networks("169.254.169.254/32")
     /// The resolvers of Google, AWS and Azure. Cluster DNS forwards to its node's resolver.
     private static let cloudResolvers = networks(

@@ -212,7 +212,7 @@ extension Search {
             }
             open[
                 [claim.from.tenant == nil ? nil : way.from, claim.to.tenant == nil ? nil : way.to], default: Services()
-            ].formUnion(passages.usual.services)
+            ].formUnion(passages.usual.filter(\.domains.isEmpty).services)
         }
         let servers = members(claim.to)
         for client in members(claim.from) {

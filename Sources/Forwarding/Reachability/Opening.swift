@@ -158,8 +158,12 @@ extension Search {
             found.append(region.whole.vips[vip]?.ownership.origin ?? "VIP \(vip)")
         }
         return found
-            + passage.rules.filter { viewer ?? $0.tenant == $0.tenant }.map {
-                "\(region.whole.generatedChain(of: $0)?.ownership.origin ?? $0.list), rule \($0.rule)"
+            + passage.rules.filter { viewer ?? $0.tenant == $0.tenant }.map { rule in
+                let chain = region.whole.generatedChain(of: rule)
+                let list = chain?.policies(behind: rule.rule, droppedAt: nil).first ?? chain?.ownership.origin
+                let patterns = rule.domains.map { $0.sorted().map(\.description).joined(separator: " ") }
+                return "\(list ?? rule.list), rule \(rule.rule)"
+                    + (patterns.map { " (only if resolved for \($0))" } ?? "")
             }
     }
 

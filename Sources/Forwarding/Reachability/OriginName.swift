@@ -13,6 +13,7 @@ package struct OriginName: Hashable, Sendable, CustomStringConvertible {
     private static let kinds: [Substring: String] = [
         "pod": "pod", "po": "pod", "service": "service", "svc": "service", "namespace": "namespace", "ns": "namespace",
         "networkpolicy": "networkpolicy", "netpol": "networkpolicy", "node": "node",
+        "clusternetworkpolicy": "clusternetworkpolicy", "cnp": "clusternetworkpolicy",
     ]
     package static let namespacedKinds = ["pod", "service", "networkpolicy"]
 
@@ -54,8 +55,20 @@ extension Chain {
         ownership.origin.flatMap { $0.hasPrefix("namespace:") ? $0.dropFirst("namespace:".count) : nil }
     }
 
-    /// A namespace's chain ends with a drop rule for each policy, which has the policy's name and the port group of its pods.
+    /// Whether it has the rules of one tier of ClusterNetworkPolicies. Each rule's description is its policy's name.
+    package var isPolicyTier: Bool { ownership.origin?.hasPrefix("tier:") == true }
+
+    /// Policies with the port groups of their pods. A namespace's chain ends with a drop rule for each policy, which has the
+    /// policy's name.
     package var isolatingPolicies: [(origin: String, group: String)] {
+        if isPolicyTier {
+            return rules.compactMap { rule in
+                let subject =
+                    path.name.hasSuffix("ingress") ? rule.condition.outPortGroup : rule.condition.ingressPortGroup
+                guard let policy = rule.comment, let subject else { return nil }
+                return ("clusternetworkpolicy:\(policy)", subject.value)
+            }
+        }
         guard let namespace else { return [] }
         return rules.compactMap { rule in
             guard rule.action == .drop, let group = rule.condition.outPortGroup ?? rule.condition.ingressPortGroup
@@ -69,6 +82,7 @@ extension Chain {
     /// - Parameter port: where the packet was dropped, if it was.
     package func policies(behind id: String, droppedAt port: Port?) -> [String] {
         guard let origin = ownership.origin else { return [] }
+        if isPolicyTier { return rules.first { $0.id == id }?.comment.map { ["clusternetworkpolicy:\($0)"] } ?? [] }
         if namespace == nil { return [origin] }
         guard let port, rules.last(where: { $0.id == id })?.action == .drop else { return [] }
         return isolatingPolicies.filter { port.groups.contains($0.group) }.map(\.origin)

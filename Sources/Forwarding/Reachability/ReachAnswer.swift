@@ -167,8 +167,10 @@ extension [Way: [OpenServices]] {
             anywhere.placement = nil
             let others = (other[way] ?? []) + (way == anywhere ? [] : other[anywhere] ?? [])
             for var passage in passages {
-                passage.services.subtract(
-                    (passage.probe.sourcePort == FirstPacket.usualPort ? others.usual : others).services)
+                let covering = (passage.probe.sourcePort == FirstPacket.usualPort ? others.usual : others).filter {
+                    $0.needsNoOtherNames(than: passage)
+                }
+                passage.services.subtract(covering.services)
                 if !passage.services.isEmpty { rest[way, default: []].append(passage) }
             }
         }

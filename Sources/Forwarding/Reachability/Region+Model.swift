@@ -32,6 +32,7 @@ extension Region {
         for vip in vips { model.vips[vip.path] = vip }
         for router in routers { model.routers[router.path] = router.publishingEverywhere }
         model.assumptions = whole.assumptions
+        model.assumptions.closedToDomains = closedToDomains
         for bridge in bridges {
             var plain = Bridge(path: bridge.path)
             plain.isEnabled = bridge.isEnabled

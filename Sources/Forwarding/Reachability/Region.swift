@@ -125,6 +125,15 @@ struct Region {
     /// The names of the port groups that rules read.
     var namedGroups: [String] {
         conditions.flatMap { [$1.inPortGroup, $1.outPortGroup, $1.ingressPortGroup].compactMap { $0?.value } }
+            + routers.flatMap(\.routes).compactMap(\.group)
+    }
+
+    /// For each tenant with `domains`, the addresses that these never match.
+    var closedToDomains: [String: Set<Prefix>] {
+        let users =
+            conditions.filter { $1.domains != nil }.map(\.tenant)
+            + all(\.securityGroups).filter { $0.outward.contains { $0.domains != nil } }.map(\.path.tenant)
+        return Dictionary(uniqueKeysWithValues: Set(users).map { ($0, whole.networksClosedToDomains(of: $0)) })
     }
 
     /// The networks that every host routes back to its attachment, so that they never lead outside.
@@ -184,6 +193,7 @@ struct Region {
     /// Every set of addresses that a decision can depend on, except the addresses of single machines.
     var statedAddresses: Set<Addresses> {
         var lists: Set<Set<Prefix>> = Set(all(\.addressGroups).map(\.members))
+        lists.formUnion(closedToDomains.values)
         for (_, condition) in conditions {
             lists.formUnion([condition.sources, condition.destinations].compactMap { $0?.value })
         }

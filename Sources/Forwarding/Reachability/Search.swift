@@ -29,6 +29,14 @@ struct OpenServices {
     /// Of its first service.
     var probe: FirstPacket
     var vip: DevicePath?
+
+    /// For each of its rules with `domains`, the patterns of which the client must have resolved one.
+    var domains: [Set<DomainPattern>] { rules.compactMap(\.domains) }
+
+    /// Whether it is open whenever another passage to the same addresses is.
+    func needsNoOtherNames(than other: OpenServices) -> Bool {
+        domains.allSatisfy { own in other.domains.contains { $0.allSatisfy { own.matches($0.description) } } }
+    }
 }
 
 /// Finds all ways between two parties in one version of a region.
@@ -313,10 +321,13 @@ extension [OpenServices] {
     /// Those that need no special source port.
     var usual: [OpenServices] { filter { $0.probe.sourcePort == FirstPacket.usualPort } }
 
-    /// The usual source port comes first, so others add only what it can't open.
+    /// The usual source port comes first, so others add only what it can't open. The same goes for rules with `domains`.
     mutating func add(_ passage: OpenServices) {
         var passage = passage
-        if passage.probe.sourcePort != FirstPacket.usualPort { passage.services.subtract(services) }
+        if passage.probe.sourcePort != FirstPacket.usualPort || !passage.domains.isEmpty {
+            let isUsual = passage.probe.sourcePort == FirstPacket.usualPort
+            passage.services.subtract((isUsual ? usual : self).filter { $0.needsNoOtherNames(than: passage) }.services)
+        }
         guard let first = passage.services.ranges.first else { return }
         passage.probe.service = first.lowerBound
         if let same = firstIndex(where: {

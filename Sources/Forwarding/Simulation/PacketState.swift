@@ -22,6 +22,9 @@ struct PacketState {
     var uncheckedPort: Int32 = -1
     /// The sender's egress chain, if the packet is a request.
     var egressChain: Int32 = -1
+    /// The packet's relation to its connection at the sender's port, if that has an egress chain.
+    var requestClass = ConnectionClass.new
+    var isInEgressChain = false
     /// Connections that aren't stored, one bit for each of ``Verdict/connections``: see `Simulator+Vouching.swift`.
     var unvouched: UInt64 = 0
     /// Those of them that are stored after all if the packet reaches a port with their destination.

@@ -92,8 +92,7 @@ extension Simulator {
     /// Whether a route has a gateway and costs the same as another route.
     mutating func isEqual(_ index: Int, _ other: Int) -> Bool {
         let (route, best) = (fabric.routing.routes[index], fabric.routing.routes[other])
-        return route.action == .forward && !route.gateway.isUnspecified && route.weight == best.weight
-            && route.sourceLength == best.sourceLength && route.source == best.source
+        return route.action == .forward && !route.gateway.isUnspecified && route.ranksEqual(to: best)
     }
 
     /// The packet's connection; `nil`: it has none, or is fragmented. All fragments must take one route, and only the first has

@@ -12,7 +12,7 @@ import Wire
 /// | 2. return from a service | the packet is another port's, and continues at that port's stage 7 or E |
 /// | 3. source check of security groups | no later stage sees a forged source |
 /// | 4. mirrors | they copy what filters drop, but not VLANs that the port doesn't carry |
-/// | 5. the bridge's responders, the uplink's daemon | no filter keeps a machine from DHCP, or a peer from BGP |
+/// | 5. the bridge's responders, the DNS proxy, the uplink's daemon | no filter keeps a machine from DHCP, or a peer from BGP |
 /// | 6. DSCP mark | it applies on the way to services, too |
 /// | 7. services in line | they see all that the machine sends |
 /// | 8. security groups, then the port's inbound chain | they also filter what services changed |
@@ -73,6 +73,7 @@ extension Simulator {
         {
             return
         }
+        if port.hasDNSProxy, index == current.ingressPort, relayQuery(index, port, device, packet) { return }
         if port.companion >= 0, index == current.ingressPort, reachesDaemon(index, port) { return }
         // 6. Mark
         if port.dscp < 64 { mark(port.dscp, index) }
@@ -93,7 +94,10 @@ extension Simulator {
         guard passes(port.inbound, place, at: index, packet) else { return }
         if port.egress >= 0 {
             if hasThirdTag { return drop(.hiddenHeader, at: index) }
-            if isRequest(place) || isErrorAboutAnother(port) { current.egressChain = port.egress }
+            let request = requestClass(place)
+            if request != nil || isErrorAboutAnother(port) {
+                (current.egressChain, current.requestClass) = (port.egress, request ?? .invalid)
+            }
         }
         // 9. Device
         if port.isRouter {
@@ -159,14 +163,15 @@ extension Simulator {
         }
     }
 
-    /// Whether an egress chain applies: the packet is IP, and neither a reply nor an error about a known connection.
+    /// The packet's class if an egress chain applies: the packet is IP, and neither a reply nor an error about a known connection.
     @inline(never)
-    private mutating func isRequest(_ place: FilterContext) -> Bool {
-        guard key.etherType == EtherType.ipv4 || key.etherType == EtherType.ipv6 else { return false }
-        switch connectionClass(place) {
-        case .new, .invalid: return true
-        case .established: return key.ipFragment != FragmentKind.later
-        case .establishedReturn, .related, .relatedReturn: return false
+    private mutating func requestClass(_ place: FilterContext) -> ConnectionClass? {
+        guard key.etherType == EtherType.ipv4 || key.etherType == EtherType.ipv6 else { return nil }
+        let kind = connectionClass(place)
+        switch kind {
+        case .new, .invalid: return kind
+        case .established: return key.ipFragment == FragmentKind.later ? nil : kind
+        case .establishedReturn, .related, .relatedReturn: return nil
         }
     }
 
@@ -187,7 +192,9 @@ extension Simulator {
         let device = port.isRouter ? routerRecords[Int(port.device)].tag : bridgeRecords[Int(port.device)].tag
         let place = FilterContext(inPort: from, outPort: index, device: device)
         // The receiver's own egress chain has to recognize its replies.
-        if port.egress >= 0 { _ = isRequest(place) }
+        if port.egress >= 0 { _ = requestClass(place) }
+        current.isInEgressChain = true
+        defer { current.isInEgressChain = false }
         return passes(current.egressChain, place, at: current.ingressPort, packet)
     }
 

@@ -308,7 +308,9 @@ extension Simulator {
         // Most prefixes have one route, for all sources.
         if learned == nil, case let routes = fabric.routing.indices(of: staticMatch), routes.count == 1 {
             let route = fabric.routing.routes[routes.lowerBound]
-            if route.sourceLength == 0, route.port < 0 || portRecords[Int(route.port)].attachment != .remote {
+            if route.sourceLength == 0, route.group == 0,
+                route.port < 0 || portRecords[Int(route.port)].attachment != .remote
+            {
                 return (route, staticMatch.length)
             }
         }
@@ -329,18 +331,19 @@ extension Simulator {
                 learned?.match = routes.lookup(destination, shorterThan: match.length)
             } else {
                 if staticLength < 0 { return nil }
-                let chosen = choose(
-                    fabric.routing.indices(of: staticMatch), destination.family.width, isNear: router.prefersNear)
+                let chosen = choose(fabric.routing.indices(of: staticMatch), to: destination, router)
                 if chosen >= 0 { return (fabric.routing.routes[chosen], staticLength) }
                 staticMatch = fabric.routing.lookup(destination, root: root, shorterThan: staticLength)
             }
         }
     }
 
-    /// Chooses among the sorted routes of one prefix: the longest source prefix that matches, then the lowest weight, then by
-    /// hash. -1: no route is usable.
+    /// Chooses among the sorted routes of one prefix: a matching group, then the longest source prefix that matches, then the
+    /// lowest weight, then by hash. -1: no route is usable.
     @inline(__always)
-    private mutating func choose(_ range: Range<Int>, _ width: Int, isNear: Bool) -> Int {
+    private mutating func choose(_ range: Range<Int>, to destination: IPAddress, _ router: InPlace<RouterRecord>) -> Int
+    {
+        let width = destination.family.width
         var first = -1
         var count = 0
         for index in range {
@@ -348,9 +351,10 @@ extension Simulator {
             if first >= 0 {
                 let best = fabric.routing.routes[first]
                 if route.sourceLength != best.sourceLength || route.weight != best.weight { break }
-                if route.source == best.source, isAlive(route) { count += 1 }
+                if route.ranksEqual(to: best), isAlive(route) { count += 1 }
                 continue
             }
+            if route.group != 0, !isForSender(route, to: destination, router) { continue }
             if route.sourceLength > 0 {
                 let common = key.ipSource.commonPrefix(route.source)
                 verdict.mask.includeSource(prefix: rounded(min(common + 1, Int(route.sourceLength)), width))
@@ -360,7 +364,19 @@ extension Simulator {
             first = index
             count = 1
         }
-        return count <= 1 ? first : share(first, range, isNear: isNear)
+        return count <= 1 ? first : share(first, range, isNear: router.prefersNear)
+    }
+
+    /// Whether a `fromGroup` route applies to the packet.
+    @inline(never)
+    private mutating func isForSender(_ route: RouteRecord, to destination: IPAddress, _ router: InPlace<RouterRecord>)
+        -> Bool
+    {
+        guard current.ingressPort >= 0, isMember(current.ingressPort, of: route.group) else { return false }
+        let (isSkipped, bits) = fabric.groupRoutesSkip(destination, in: router.tag)
+        depend(on: .tunnelEnds)
+        verdict.mask.includeDestination(prefix: rounded(bits, destination.family.width))
+        return !isSkipped
     }
 
     /// Shares flows among routes of equal cost by rendezvous hashing: each flow takes the route with the highest rank. Adding or
@@ -379,11 +395,7 @@ extension Simulator {
         let hash = spread ?? flowHash()
         let best = fabric.routing.routes[first]
         if let choices {
-            let equal = (first..<range.upperBound).filter { [fabric] index in
-                let route = fabric.routing.routes[index]
-                return route.sourceLength == best.sourceLength && route.weight == best.weight
-                    && route.source == best.source
-            }
+            let equal = (first..<range.upperBound).filter { [fabric] in fabric.routing.routes[$0].ranksEqual(to: best) }
             return equal[choices.pick(among: equal.count)]
         }
         var winner = first
@@ -391,7 +403,7 @@ extension Simulator {
         for index in first..<range.upperBound {
             let route = fabric.routing.routes[index]
             if route.sourceLength != best.sourceLength || route.weight != best.weight { break }
-            guard route.source == best.source, isAlive(route) else { continue }
+            guard route.ranksEqual(to: best), isAlive(route) else { continue }
             var score = self.rank(of: index, hash)
             if isNear { score = score >> 1 | (leavesHere(route) ? 1 << 63 : 0) }
             if score > rank {

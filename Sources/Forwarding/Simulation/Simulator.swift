@@ -162,7 +162,10 @@ package struct Simulator: ~Copyable {
         current.senderSide = portRecords[Int(port.value)].side
         verdict.mask.include(.inPort)
         verdict.mask.include(.etherType)
-        if isTracing { note("in", Int(port.value), "on host \(fabric.localHost)") }
+        if isTracing {
+            note("in", Int(port.value), "on host \(fabric.localHost)")
+            noteSenderNames()
+        }
         enter(port.value, packet)
         finish()
     }

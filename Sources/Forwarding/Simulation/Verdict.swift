@@ -55,6 +55,10 @@ package struct Verdict: Sendable {
     package internal(set) var packets: [GeneratedPacket] = []
     /// A DNS query to forward to other name servers.
     package internal(set) var question: NameQuestion?
+    /// The name of a DNS query that the port's security groups don't allow.
+    package internal(set) var blockedName: String?
+    /// The ``ResolvedName/tag`` of the destination, if a rule's `domains` have read its names.
+    package internal(set) var namesTag: Tag?
     /// Set when the packet belongs to a TCP connection with a bridge's name server.
     package internal(set) var bridgeSegment: BridgeSegment?
     /// The reason for the drop, if the packet goes nowhere.
@@ -154,6 +158,8 @@ package struct Verdict: Sendable {
         edit = nil
         if case .some = question { question = nil }
         if case .some = bridgeSegment { bridgeSegment = nil }
+        if case .some = blockedName { blockedName = nil }
+        namesTag = nil
         rules.clear()
         logs.clear()
         packets.clear()

@@ -6,6 +6,7 @@ struct Inventory: Sendable {
     var nodes: [String: NodeAddresses] = [:]
     var namespaces: [String: Namespace] = [:]
     var services: [ResourceName: ServiceSpec] = [:]
+    var clusterPolicies: [String: ClusterPolicy] = [:]
     /// By namespace and name.
     private(set) var pods: [String: [String: Pod]] = [:]
     private(set) var policies: [String: [String: NetworkPolicy]] = [:]

@@ -34,6 +34,9 @@ package struct Origin: Sendable, Hashable, Comparable, CustomStringConvertible {
     package enum Kind: String, Sendable {
         case namespace, node, pod, service
         case policy = "networkpolicy"
+        case clusterPolicy = "clusternetworkpolicy"
+        /// All ClusterNetworkPolicies of one tier.
+        case tier
     }
 
     package var kind: Kind

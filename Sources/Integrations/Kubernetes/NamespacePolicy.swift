@@ -7,7 +7,7 @@ import Wire
 ///
 /// Each pod's port has its namespace's two chains, which are empty until a policy isolates in that direction. Then they jump to
 /// the chain of each policy that selects the pod, and end with a drop rule for each policy. They judge every request packet,
-/// so a changed policy also applies to open connections.
+/// so a changed policy also applies to open connections. The ``PolicyTiers`` come before and after these rules.
 struct NamespacePolicy: Sendable {
     typealias Direction = NetworkPolicy.Direction
 
@@ -26,7 +26,10 @@ struct NamespacePolicy: Sendable {
     }
 
     /// - Parameter attachments: the address of a node's attachment, by the Node's own addresses of the same family.
-    init(_ namespace: String, of tenant: String, in inventory: Inventory, attachments: [IPAddress: IPAddress]) {
+    init(
+        _ namespace: String, of tenant: String, in inventory: Inventory, attachments: [IPAddress: IPAddress],
+        tiers: PolicyTiers.Layout
+    ) {
         let policies = inventory.policies[namespace, default: [:]].sorted {
             ($0.value.created, $0.key) < ($1.value.created, $1.key)
         }
@@ -72,35 +75,68 @@ struct NamespacePolicy: Sendable {
             if surplus.contains(where: { $0.value.directions.contains(direction) }) {
                 drops[direction, default: []].append(Self.dropAll)
             }
-            addChain(of: namespace, tenant, direction, jumps[direction, default: []] + drops[direction, default: []])
+            addChain(
+                of: namespace, tenant, direction, jumps[direction, default: []], drops[direction, default: []], tiers)
         }
     }
 
     /// Isolates all pods in the directions of their namespace's policies, because the cluster doesn't store those.
-    init(closing namespace: String, of tenant: String, in inventory: Inventory, because reason: String) {
+    init(
+        closing namespace: String, of tenant: String, in inventory: Inventory, tiers: PolicyTiers.Layout,
+        because reason: String
+    ) {
         let policies = inventory.policies[namespace, default: [:]]
         for name in policies.keys {
             problems[Origin(.policy, ResourceName(namespace, name))] = "the whole namespace is isolated: \(reason)"
         }
         for direction in Direction.allCases {
             addChain(
-                of: namespace, tenant, direction,
-                policies.values.contains { $0.directions.contains(direction) } ? [Self.dropAll] : [])
+                of: namespace, tenant, direction, [],
+                policies.values.contains { $0.directions.contains(direction) } ? [Self.dropAll] : [], tiers)
         }
     }
 
-    private static let dropAll = Rule(id: "untranslated_policies", action: .drop)
+    static let dropAll = Rule(id: "untranslated_policies", action: .drop)
 
-    private mutating func addChain(of namespace: String, _ tenant: String, _ direction: Direction, _ rules: [Rule]) {
-        let first = Rule(id: "always_allowed", action: .jump(direction.exemptions))
+    private mutating func addChain(
+        of namespace: String, _ tenant: String, _ direction: Direction, _ jumps: [Rule], _ drops: [Rule],
+        _ tiers: PolicyTiers.Layout
+    ) {
+        let needsDNS = tiers.relaysDNS && namespace == PolicyTiers.dnsNamespace && direction == .ingress
+        let dns = needsDNS ? Self.relayedDNS : []
+        var rules: [Rule] = []
+        if tiers.directions.contains(direction) {
+            rules = [Rule(id: "always_allowed", action: .jump(direction.tierExemptions))] + dns
+            rules.append(Rule(id: "admin_tier", action: .jump(PolicyTiers.chain(.admin, direction))))
+            // Only NetworkPolicies exempt a pod's connections to itself, so the exemption stands with those that select it.
+            var selected: Set<Condition> = []
+            for (number, drop) in drops.enumerated() where selected.insert(drop.condition).inserted {
+                var itself = drop.condition
+                itself.sender = .samePort
+                rules.append(Rule(id: "itself_\(number)", condition: itself, action: .accept))
+            }
+            rules += jumps + drops + [Rule(id: "baseline_tier", action: .jump(PolicyTiers.chain(.baseline, direction)))]
+        } else if !drops.isEmpty {
+            rules =
+                [Rule(id: "always_allowed", action: .jump(direction.exemptions))] + dns + jumps + drops
+        }
         chains.append(
-            Chain(
-                Self.chain(of: namespace, direction), of: tenant, for: Origin(.namespace, namespace),
-                rules.isEmpty ? [] : [first] + rules))
+            Chain(Self.chain(of: namespace, direction), of: tenant, for: Origin(.namespace, namespace), rules))
+    }
+
+    /// The queries that nodes relay for pods come from the nodes' attachments.
+    private static let relayedDNS = [IPProtocol.udp, IPProtocol.tcp].map { ipProtocol in
+        let condition = Condition {
+            ($0.ingressPortGroup, $0.ipProtocol) = (Match(ObjectNames.nodes), Match(ipProtocol))
+            $0.destinationPorts = Match([PortRange(DNSQuery.port, DNSQuery.port)])
+        }
+        return Rule(id: "relayed_dns_\(IPProtocol.name(of: ipProtocol))", condition: condition, action: .accept)
     }
 
     /// The traffic that no policy restricts. Egress chains never see replies.
-    static func exemptions(of tenant: String) -> [Chain] {
+    ///
+    /// - Parameter origin: set for the chains that precede the tiers, which don't exempt a pod's connections to itself.
+    static func exemptions(of tenant: String, beforeTiers origin: Origin? = nil) -> [Chain] {
         func accept(_ id: String, _ match: (inout Condition) -> Void) -> Rule {
             Rule(id: id, condition: Condition(match), action: .accept)
         }
@@ -118,6 +154,7 @@ struct NamespacePolicy: Sendable {
                 }
             }
             let own = direction == .ingress ? ingress + [accept("later-fragment") { $0.fragment = .nonheader }] : []
+            if let origin { return Chain(direction.tierExemptions, of: tenant, for: origin, own + discovery) }
             return Chain(
                 direction.exemptions, of: tenant, for: nil,
                 own + [accept("itself") { $0.sender = .samePort }] + discovery)
@@ -125,114 +162,24 @@ struct NamespacePolicy: Sendable {
     }
 }
 
-/// The rules of one policy: one for each pair of a peer and a protocol or named port.
-private struct Expansion {
-    let inventory: Inventory
-    let attachments: [IPAddress: IPAddress]
-    var room: Int
-    var rules: [NetworkPolicy.Direction: [Rule]] = [:]
-    var selections: [String: PodSelection] = [:]
-
-    mutating func add(_ policy: NetworkPolicy) throws(Explanation) {
-        if let defect = policy.defect { throw defect }
-        for direction in policy.directions {
-            for (number, rule) in policy.rules[direction, default: []].enumerated() {
-                let start = rules[direction]?.count ?? 0
-                for peer in rule.peers {
-                    for ports in rule.ports {
-                        try spend(1)
-                        for condition in conditions(peer, ports, direction, policy.target) {
-                            let count = rules[direction]?.count ?? 0
-                            guard count < Chain.rulesPerChain else {
-                                throw Explanation("it expands to more than \(Chain.rulesPerChain) rules")
-                            }
-                            try spend(
-                                ((condition.sources ?? condition.destinations)?.value.count ?? 0)
-                                    + (condition.destinationPorts?.value.count ?? 0))
-                            rules[direction, default: []].append(
-                                Rule(
-                                    id: "\(direction)-\(number).\(count - start)", condition: condition, action: .accept
-                                ))
-                        }
-                    }
-                }
-            }
-        }
-    }
-
-    private mutating func spend(_ entries: Int) throws(Explanation) {
-        room -= entries
-        if room < 0 {
-            throw Explanation(
-                "the namespace's policies expand to more than \(NamespacePolicy.maxEntries) rules, networks and ports")
-        }
-    }
-
-    private mutating func group(_ selection: PodSelection) -> Match<String> {
-        let name = selection.group
-        if !selection.isWholeNamespace { selections[name] = selection }
-        return Match(name)
-    }
-
-    private mutating func conditions(
-        _ peer: NetworkPolicy.Peer, _ ports: NetworkPolicy.Ports, _ direction: NetworkPolicy.Direction,
-        _ target: PodSelection
-    ) -> [Condition] {
-        var condition = Condition()
-        var receivers =
-            direction == .ingress ? PodSelection(scope: target.scope) : PodSelection(scope: .matching(LabelSelector()))
-        switch (peer, direction) {
-        case (.anyone, _): break
-        case (.networks(let networks), _) where networks.isEmpty: return []
-        case (.networks(let networks), .egress): condition.destinations = Match(networks)
-        case (.networks(let networks), .ingress):
-            let nodes = attachments.filter { own, _ in networks.contains { $0.contains(own) } }.values
-            condition.sources = Match(
-                networks.union(nodes.filter { node in !networks.contains { $0.contains(node) } }.map { Prefix($0) }))
-        case (.pods(let selection), .ingress): condition.ingressPortGroup = group(selection)
-        case (.pods(let selection), .egress): (condition.outPortGroup, receivers) = (group(selection), selection)
-        }
-        switch ports {
-        case .all: return [condition]
-        case .numbered(let transport, let ranges):
-            (condition.ipProtocol, condition.destinationPorts) = (
-                Match(transport.number), ranges.isEmpty ? nil : Match(ranges)
-            )
-            return [condition]
-        case .named(let transport, let name):
-            // Each receiver may have another number for the name.
-            let known = inventory.namedPorts.filter { receivers.covers($0.key, inventory.namespaces[$0.key]) }.values
-                .flatMap(\.keys)
-            return Set(known.filter { $0.name == name && $0.transport == transport }).sorted { $0.number < $1.number }
-                .map { port in
-                    receivers.port = port
-                    (condition.ipProtocol, condition.destinationPorts) = (
-                        Match(transport.number), Match([PortRange(port.number, port.number)])
-                    )
-                    condition.outPortGroup = group(receivers)
-                    return condition
-                }
-        }
-    }
-}
-
 extension NetworkPolicy.Direction {
-    fileprivate var exemptions: String { "kubernetes_allowed_\(self)" }
+    var exemptions: String { "kubernetes_allowed_\(self)" }
+    var tierExemptions: String { "kubernetes_before_tiers_\(self)" }
     /// The condition on the pod that a policy is for.
-    fileprivate var ownGroup: WritableKeyPath<Condition, Match<String>?> {
+    var ownGroup: WritableKeyPath<Condition, Match<String>?> {
         self == .ingress ? \.outPortGroup : \.ingressPortGroup
     }
 }
 
 extension Condition {
-    fileprivate init(_ fill: (inout Condition) -> Void) {
+    init(_ fill: (inout Condition) -> Void) {
         self.init()
         fill(&self)
     }
 }
 
 extension Chain {
-    fileprivate init(_ name: String, of tenant: String, for origin: Origin?, _ rules: [Rule]) {
+    init(_ name: String, of tenant: String, for origin: Origin?, _ rules: [Rule]) {
         self.init(path: DevicePath(tenant: tenant, name: name))
         (self.rules, ownership) = (rules, Ownership(origin))
     }

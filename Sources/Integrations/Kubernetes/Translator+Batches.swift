@@ -93,6 +93,7 @@ extension Translator {
                 switch origin.kind {
                 case .pod: inventory.pod(origin.name)?.uid
                 case .service: inventory.services[origin.name]?.uid
+                case .clusterPolicy: inventory.clusterPolicies[origin.name.name]?.uid
                 default: inventory.policies[origin.name.namespace]?[origin.name.name]?.uid
                 }
             if let uid { feedback.append(.warning(origin, uid: uid, text)) }
@@ -103,7 +104,7 @@ extension Translator {
 extension Translator.Unit {
     fileprivate var canFailClosed: Bool {
         switch self {
-        case .namespace, .service: true
+        case .tiers, .namespace, .service: true
         default: false
         }
     }

@@ -20,7 +20,10 @@ extension Translator {
             (pods.ownership, nodes.ownership) = (Ownership(nil), Ownership(nil))
             try replace(unit, with: [pods, nodes] + NamespacePolicy.exemptions(of: tenant), &batch.edit)
             do { _ = try router(in: batch.edit.topology) } catch { return [nil: "\(error)"] }
-        case .cleanup where settings.isRetired: try replace(.common, with: [], &batch.edit)
+        case .cleanup:
+            // By this stage, no namespace's chain jumps to tiers without rules.
+            if tiers.layout.directions.isEmpty { try replace(.tiers, with: [], &batch.edit) }
+            if settings.isRetired { try replace(.common, with: [], &batch.edit) }
         case .attachment(let host): try attach(host, &batch.edit)
         case .group(let name) where groups[name] != nil:
             try replace(unit, with: [group(name, for: nil)], &batch.edit)
@@ -38,11 +41,16 @@ extension Translator {
             try replace(.group(name), with: [], &batch.edit)
         case .pod(let name):
             updatePort(of: name, &batch.edit)
+            let isRunning = owned[unit] != nil && inventory.pod(name) != nil
+            if isRunning, let problem = missingPortGroup(of: name.namespace, in: batch.edit.topology) {
+                return [Origin(.pod, name): problem]
+            }
             if let problem = inventory.pod(name)?.problems.first { return [Origin(.pod, name): problem] }
         case .newPod(let name): try createPort(of: name, &batch)
+        case .tiers: return try translateTiers(&batch)
         case .namespace(let name): return try translate(namespace: name, &batch)
         case .service(let name): return try translate(service: name, &batch)
-        case .common, .cleanup, .group, .unusedGroup: break
+        case .common, .group, .unusedGroup: break
         }
         return [:]
     }
@@ -107,6 +115,8 @@ extension Translator {
         if let reason = clusterProblems[.namespace(name.namespace)] {
             throw Explanation("its namespace has no policy chains: \(reason)")
         }
+        // Otherwise its first packets could leave from another address.
+        if let problem = missingPortGroup(of: name.namespace, in: topology) { throw Explanation(problem) }
         if port == nil {
             var free =
                 try batch.freeAddresses.take()
@@ -123,6 +133,24 @@ extension Translator {
         batch.countsAgainstQuotas = true
     }
 
+    /// Kubernetes' own groups don't count, because they grant the rights of policies.
+    private func portGroup(of namespace: String, in topology: Topology) -> String? {
+        inventory.namespaces[namespace]?.portGroup.flatMap { name in
+            topology.portGroups[path(name)].flatMap { $0.ownership.owner == KubernetesCluster.owner ? nil : name }
+        }
+    }
+
+    private func missingPortGroup(of namespace: String, in topology: Topology) -> String? {
+        guard let name = inventory.namespaces[namespace]?.portGroup, portGroup(of: namespace, in: topology) == nil
+        else {
+            return nil
+        }
+        return """
+            its namespace's annotation \(Namespace.portGroupAnnotation) names "\(name.prefix(64))", but tenant \(tenant) has \
+            no such port group of its own; create the group, or remove the annotation
+            """
+    }
+
     private func updatePort(of name: ResourceName, _ edit: inout TopologyEdit) {
         let pod = inventory.pod(name)
         for case var port? in (owned[.pod(name)] ?? []).map({ edit.topology[$0]?.as(Port.self) }) {
@@ -130,7 +158,7 @@ extension Translator {
                 if port.isEnabled { edit.put(configured(port, for: name, pod, in: edit.topology)) }
             } else if pod == nil, port.host != nil, !settings.isRetired {
                 // The sandbox still has the addresses, and the pod may return: kubelet recreates the mirror of a static pod.
-                (port.isEnabled, port.filters, port.groups) = (false, Filters(), [])
+                (port.isEnabled, port.filters, port.groups, port.dnsProxy) = (false, Filters(), [], [])
                 edit.put(port)
             } else {
                 edit.delete(port.key)
@@ -166,10 +194,30 @@ extension Translator {
             selected.filter { topology.portGroups[path($0)] != nil } + [
                 PodSelection(scope: .namespace(name.namespace)).group
             ])
+        if let group = portGroup(of: name.namespace, in: topology) { port.groups.insert(group) }
+        if tiers.resolvingPods.contains(where: { $0.covers(name.namespace, namespace) && $0.selects(pod) }) {
+            port.dnsProxy = dnsServers
+        }
         return port
     }
 
     // MARK: - Policies and Services
+
+    private func translateTiers(_ batch: inout Batch) throws -> [Origin?: String] {
+        var tiers = tiers
+        // Chains that are no longer needed are emptied here, and deleted in the cleanup.
+        if !tiers.layout.directions.isEmpty || owned[.tiers] != nil {
+            if let reason = refusals[.tiers] {
+                tiers = tiers.closed(in: inventory, because: reason)
+            } else if let reason = tiers.selections.keys.compactMap({ clusterProblems[.group($0)] }).min() {
+                throw Explanation(reason)
+            } else if !tiers.layout.directions.isEmpty {
+                batch.countsAgainstQuotas = true
+            }
+            try replace(.tiers, with: tiers.chains(of: tenant), &batch.edit)
+        }
+        return Dictionary(uniqueKeysWithValues: tiers.problems.map { ($0, $1) })
+    }
 
     private func translate(namespace name: String, _ batch: inout Batch) throws -> [Origin?: String] {
         guard var policy = policies[name] else {
@@ -177,7 +225,7 @@ extension Translator {
             return [:]
         }
         if let reason = refusals[.namespace(name)] {
-            policy = NamespacePolicy(closing: name, of: tenant, in: inventory, because: reason)
+            policy = NamespacePolicy(closing: name, of: tenant, in: inventory, tiers: tiers.layout, because: reason)
         } else if let reason = policy.selections.keys.compactMap({ clusterProblems[.group($0)] }).min() {
             throw Explanation(reason)
         }

@@ -14,6 +14,7 @@ package struct Translator: Sendable {
         case attachment(host: String)
         case group(String)
         case pod(ResourceName)
+        case tiers
         case namespace(String)
         case newPod(ResourceName)
         case unusedGroup(String)
@@ -27,15 +28,16 @@ package struct Translator: Sendable {
             case .common: 0
             case .attachment, .group: 1
             case .pod: 2
-            case .namespace: 3
-            case .newPod: 4
-            case .unusedGroup: 5
-            case .cleanup: 6
+            case .tiers: 3
+            case .namespace: 4
+            case .newPod: 5
+            case .unusedGroup: 6
+            case .cleanup: 7
             case .service: Self.serviceStage
             }
         }
 
-        static let serviceStage = 7
+        static let serviceStage = 8
     }
 
     /// Where the controller itself connects to.
@@ -66,7 +68,10 @@ package struct Translator: Sendable {
     private(set) var settings = KubernetesCluster.Settings.blank
     private(set) var inventory = Inventory()
     private(set) var policies: [String: NamespacePolicy] = [:]
-    /// The port groups that policies need, and how many namespaces need each.
+    private(set) var tiers = PolicyTiers()
+    /// The `dnsProxy` of the pods that a policy with `domainNames` selects.
+    private(set) var dnsServers: [IPAddress] = []
+    /// The port groups that policies need, and how many namespaces need each. The tiers count as one more.
     private(set) var groups: [String: (selection: PodSelection, users: Int)] = [:]
     private(set) var loadBalancers = LoadBalancerAddresses([])
     /// Indexes of the observed topology.
@@ -76,6 +81,7 @@ package struct Translator: Sendable {
     /// The availability zones of the Nodes that have one, by host.
     private(set) var hostZones: [String: String] = [:]
 
+    private var areTiersStale = false
     private var hasOtherZones = false
     private var hasOtherControlPlane = false
     private var staleNamespaces: Set<String> = []
@@ -124,17 +130,29 @@ package struct Translator: Sendable {
         staleNamespaces.insert(name.namespace)
     }
 
+    package mutating func update(clusterPolicy name: String, _ policy: ClusterPolicy?) {
+        guard ResourceName("cluster", name).isValid else { return }
+        inventory.clusterPolicies[name] = policy
+        areTiersStale = true
+    }
+
     package mutating func update(node name: String, _ node: NodeAddresses?) {
         inventory.nodes[name] = node
         let host = ObjectNames.host(ofNode: name)
         note(.attachment(host: host))
         if exchange(&hostZones[host], with: node?.zone) != node?.zone { hasOtherZones = true }
         hasOtherControlPlane = true
-        staleNamespaces.formUnion(inventory.policies.keys)
+        noteNodeAddresses()
     }
 
     package mutating func update(service name: ResourceName, _ service: ServiceSpec?) {
         guard name.isValid else { return }
+        if name.namespace == PolicyTiers.dnsNamespace,
+            [inventory.services[name], service].contains(where: { $0?.isDNS == true }),
+            tiers.layout.relaysDNS
+        {
+            areTiersStale = true
+        }
         inventory.services[name] = service
         retry(.service(name))
     }
@@ -165,6 +183,12 @@ package struct Translator: Sendable {
 
     private mutating func noteNamedPorts() {
         staleNamespaces.formUnion(inventory.policies.filter { $0.value.values.contains(where: \.namesPorts) }.keys)
+        if inventory.clusterPolicies.values.contains(where: \.namesPorts) { areTiersStale = true }
+    }
+
+    private mutating func noteNodeAddresses() {
+        staleNamespaces.formUnion(inventory.policies.keys)
+        if !inventory.clusterPolicies.isEmpty { areTiersStale = true }
     }
 
     // MARK: - Topology
@@ -201,6 +225,7 @@ package struct Translator: Sendable {
         if isReconfigured {
             for unit in Array(owned.keys) + Array(problems.keys) + [.common, .cleanup] { retry(unit) }
             staleServices.formUnion(inventory.services.keys)
+            if !inventory.clusterPolicies.isEmpty { areTiersStale = true }
         }
         if isReconfigured || old.hosts != new.hosts { for host in new.hosts.keys { note(.attachment(host: host)) } }
         if exchange(&hasOtherControlPlane, with: false) {
@@ -228,16 +253,21 @@ package struct Translator: Sendable {
         case .service: .service(origin.name)
         case .namespace: .namespace(origin.name.name)
         case .policy: .namespace(origin.name.namespace)
-        case .node: nil
+        case .tier: .tiers
+        case .node, .clusterPolicy: nil
         }
     }
 
     private mutating func index(_ object: TopologyObject, isPresent: Bool) {
-        guard let unit = Self.unit(of: object) else { return }
+        guard let unit = Self.unit(of: object) else {
+            if object.kind == PortGroup.kind { noteNamespaces(inGroup: object.key.ownName) }
+            return
+        }
         if isPresent { owned[unit, default: []].append(object.key) } else { owned.remove(object.key, at: unit) }
         note(unit)
         switch unit {
-        case .attachment: staleNamespaces.formUnion(inventory.policies.keys)
+        case .attachment: noteNodeAddresses()
+        case .tiers: note(.cleanup)
         case .group(let name): note(group: name)
         case .pod(let name):
             note(pod: name)
@@ -258,6 +288,12 @@ package struct Translator: Sendable {
         }
     }
 
+    private mutating func noteNamespaces(inGroup group: String) {
+        for (name, namespace) in inventory.namespaces where namespace.portGroup == group {
+            for pod in inventory.pods[name, default: [:]].keys { note(pod: ResourceName(name, pod)) }
+        }
+    }
+
     private mutating func note(group name: String) {
         guard let selection = groups[name]?.selection else { return note(.unusedGroup(name)) }
         note(.group(name))
@@ -269,31 +305,62 @@ package struct Translator: Sendable {
     }
 
     private mutating func compilePolicies() {
-        if staleNamespaces.isEmpty { return }
+        if staleNamespaces.isEmpty, !areTiersStale { return }
         var attachments: [IPAddress: IPAddress] = [:]
         for (name, node) in inventory.nodes.sorted(by: { $0.key < $1.key }) {
             let own = topology.port(at: attachment(of: ObjectNames.host(ofNode: name)))?.addresses.map(\.address) ?? []
             for address in node.addresses { attachments[address] = own.first { $0.family == address.family } }
         }
+        if exchange(&areTiersStale, with: false) { compileTiers(attachments) }
         for namespace in exchange(&staleNamespaces, with: []) {
             let isUsed =
                 inventory.namespaces[namespace] != nil || inventory.pods[namespace] != nil
                 || inventory.policies[namespace] != nil
             let old = exchange(
                 &policies[namespace],
-                with: isUsed ? NamespacePolicy(namespace, of: tenant, in: inventory, attachments: attachments) : nil)
-            for (name, selection) in policies[namespace]?.selections ?? [:] {
-                groups[name, default: (selection, 0)].users += 1
-                if groups[name]?.users == 1 { note(group: name) }
-            }
-            for (name, _) in old?.selections ?? [:] {
-                groups[name]?.users -= 1
-                guard groups[name]?.users == 0 else { continue }
-                groups[name] = nil
-                note(group: name)
-            }
+                with: isUsed
+                    ? NamespacePolicy(
+                        namespace, of: tenant, in: inventory, attachments: attachments, tiers: tiers.layout) : nil)
+            replaceGroups(old?.selections ?? [:], with: policies[namespace]?.selections ?? [:])
             refusals[.namespace(namespace)] = nil
             note(.namespace(namespace))
+        }
+    }
+
+    private mutating func compileTiers(_ attachments: [IPAddress: IPAddress]) {
+        let old = exchange(&tiers, with: PolicyTiers(inventory, attachments: attachments, format: format))
+        replaceGroups(old.selections, with: tiers.selections)
+        if old.layout != tiers.layout { staleNamespaces.formUnion(policies.keys) }
+        let servers = tiers.layout.relaysDNS ? currentDNSServers : []
+        let affected =
+            exchange(&dnsServers, with: servers) == servers
+            ? old.resolvingPods.symmetricDifference(tiers.resolvingPods) : old.resolvingPods.union(tiers.resolvingPods)
+        for name in affected.flatMap(inventory.pods) { note(.pod(name)) }
+        refusals[.tiers] = nil
+        note(.tiers)
+        note(.cleanup)
+    }
+
+    /// Nodes send these queries themselves, so a Service counts only if its address leads back into the tenant.
+    private var currentDNSServers: [IPAddress] {
+        guard settings.dnsServers.isEmpty else { return settings.dnsServers }
+        let services = inventory.services.filter { $0.namespace == PolicyTiers.dnsNamespace && $1.isDNS }
+        let addresses = services.sorted { $0.key < $1.key }.flatMap(\.value.clusterIPs).filter { address in
+            settings.serviceNetworks.contains { $0.contains(address) }
+        }
+        return Array(([PolicyTiers.nodeLocalDNS] + addresses).prefix(Port.maxDNSProxies))
+    }
+
+    private mutating func replaceGroups(_ old: [String: PodSelection], with new: [String: PodSelection]) {
+        for (name, selection) in new {
+            groups[name, default: (selection, 0)].users += 1
+            if groups[name]?.users == 1 { note(group: name) }
+        }
+        for name in old.keys {
+            groups[name]?.users -= 1
+            guard groups[name]?.users == 0 else { continue }
+            groups[name] = nil
+            note(group: name)
         }
     }
 

@@ -26,10 +26,17 @@ package struct KubernetesEvent: Sendable {
             case .node: "Node"
             case .pod: "Pod"
             case .policy: "NetworkPolicy"
+            case .clusterPolicy, .tier: "ClusterNetworkPolicy"
             case .service: "Service"
             }
+        let version: Value =
+            switch origin.kind {
+            case .policy: "networking.k8s.io/v1"
+            case .clusterPolicy, .tier: "policy.networking.k8s.io/v1alpha2"
+            default: "v1"
+            }
         let object: Value = [
-            "apiVersion": origin.kind == .policy ? "networking.k8s.io/v1" : "v1", "kind": .string(kind),
+            "apiVersion": version, "kind": .string(kind),
             "namespace": .string(origin.name.namespace), "name": .string(origin.name.name), "uid": .string(uid),
         ]
         let namespace = origin.name.namespace.isEmpty ? "default" : origin.name.namespace

@@ -189,6 +189,13 @@ package struct KubernetesReconciler: Reconciler {
                 .kubernetes, about: "\(tenant) \($0)", "Kubernetes in tenant \(tenant): \(printable($1, limit: 400))",
                 remedy: "fix the cause; the leader keeps retrying")
         }
+        if let text = session.watch?.clusterPolicyRefusal {
+            found.append(
+                Alarm(
+                    .kubernetes, about: "\(tenant) cluster policies",
+                    "tenant \(tenant) may not read its ClusterNetworkPolicies, so they may not be enforced: \(printable(text, limit: 400))",
+                    remedy: "allow list and watch of clusternetworkpolicies, as the RBAC rules of this version do"))
+        }
         if let (text, since) = session.failure, now - since >= Self.alarmDelay {
             found.append(
                 Alarm(

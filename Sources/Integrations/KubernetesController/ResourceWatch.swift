@@ -29,6 +29,7 @@ final class ResourceWatch: Sendable {
 
     let outbox: Outbox
     private let probes: Probes
+    private let clusterPolicies: Informer<ClusterPolicy>
     private let podFeeds: [Feed]
     private let serviceFeeds: [Feed]
     private var feeds: [Feed] { podFeeds + serviceFeeds }
@@ -39,18 +40,27 @@ final class ResourceWatch: Sendable {
             _ path: String, _ decode: @escaping @Sendable (Value) -> T?,
             _ update: @escaping @Sendable (inout Translator, ResourceName, T?) -> Void
         ) -> Feed {
-            let informer = Informer(client, path: path, decode: decode, onChange: onChange)
-            return Feed(
+            feed(of: Informer(client, path: path, decode: decode, onChange: onChange), update)
+        }
+        func feed<T: Sendable & Equatable>(
+            of informer: Informer<T>, _ update: @escaping @Sendable (inout Translator, ResourceName, T?) -> Void
+        ) -> Feed {
+            Feed(
                 run: { await informer.run() }, status: { (informer.hasListed, informer.failure) },
                 deliver: { translator in
                     for (name, resource) in informer.takeChanges() { update(&translator, name, resource) }
                 })
         }
+        let clusterPolicies = Informer(
+            client, name: "clusternetworkpolicies", isOptional: true, locate: client.clusterPolicyPath,
+            decode: { ClusterPolicy($0) }, onChange: onChange)
+        self.clusterPolicies = clusterPolicies
         // Pods are taken before policies, so a policy that arrived before a pod is never delivered after it.
         podFeeds = [
             feed("/api/v1/pods", { Pod($0) }, { $0.update(pod: $1, $2) }),
             feed("/api/v1/namespaces", { Namespace($0) }, { $0.update(namespace: $1.name, $2) }),
             feed("/apis/networking.k8s.io/v1/networkpolicies", { NetworkPolicy($0) }, { $0.update(policy: $1, $2) }),
+            feed(of: clusterPolicies) { $0.update(clusterPolicy: $1.name, $2) },
             feed("/api/v1/nodes", { NodeAddresses($0) }, { $0.update(node: $1.name, $2) }),
         ]
         serviceFeeds = [
@@ -71,6 +81,9 @@ final class ResourceWatch: Sendable {
     var hasListed: Bool { feeds.allSatisfy { $0.status().hasListed } }
 
     var failure: String? { feeds.compactMap { $0.status().failure }.first ?? probes.check.withLock { $0.failure } }
+
+    /// Why the ClusterNetworkPolicies can't be read. That doesn't hold up pods.
+    var clusterPolicyRefusal: String? { clusterPolicies.refusal }
 
     /// See ``ServerCheck/isOutdated``.
     var isOutdated: Bool { probes.check.withLock { $0.isOutdated } }

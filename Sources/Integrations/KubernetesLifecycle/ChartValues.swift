@@ -53,6 +53,11 @@ struct ChartValues: Sendable, Equatable {
             (cluster.settings.hasDedicatedHosts, cluster.settings.restrictsLearners) = (false, false)
             cluster.settings.routedNetworks = []
         }
+        if format < DomainPattern.format, !exchange(&cluster.settings.dnsServers, with: []).isEmpty {
+            problems.append(
+                Problem(
+                    "dnsServers", "has no effect until the upgrade is finished", remedy: "run selvage cluster upgrade"))
+        }
         edit.put(cluster)
 
         if current.settings[tenant] == nil {
@@ -130,7 +135,7 @@ struct ChartValues: Sendable, Equatable {
                 "kubeconfig": "/", "serviceNetworks": .array(serviceNetworks.map(Value.string)),
                 "hostPorts": ["1-65535"],
                 "dedicatedHosts": true, "restrictLearners": .boolean(values["restrictWorkers"] == true),
-                "routedNetworks": values["routedNetworks"] ?? [],
+                "routedNetworks": values["routedNetworks"] ?? [], "dnsServers": values["dnsServers"] ?? [],
                 "externalAddresses": values["externalIPs"] == false ? [] : ["0.0.0.0/0", "::/0"],
                 "loadBalancerAddresses": balancer["addresses"] ?? [],
             ],

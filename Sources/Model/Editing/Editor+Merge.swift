@@ -19,7 +19,8 @@ extension Editor {
         let tenants = reading.members(root["tenants"], "tenants").filter { reading.name($0.key, $0.name, "tenant") }
         for tenant in tenants {
             _ = reading.members(
-                tenant.value, tenant.key, known: kinds.map(\.section) + TenantSettings.kind.editableKeys.map(\.name))
+                tenant.value, tenant.key,
+                known: kinds.map(\.section) + TenantSettings.kind.editableKeys.map(\.name) + [EgressIP.section])
             for kind in kinds { try mergeSection(kind, tenant.value[kind.section], within: tenant.key) }
             try mergeInline(TenantSettings.kind, named: tenant.key, of: tenant.value)
         }
@@ -31,6 +32,13 @@ extension Editor {
                     try addLinks(device.value["links"]?.items ?? [], to: key, merges: true)
                 }
             }
+        }
+        for tenant in tenants where tenant.value[EgressIP.section] != nil {
+            var expansion = EgressIP.expand(tenant.value[EgressIP.section], of: tenant.key, in: topology, reading)
+            for (router, routes) in expansion.routes {
+                expansion.sections["routers"]?[router] = ["routes": .array(routes.map { $0.value(.manifest) })]
+            }
+            try merge(manifest: ["tenants": [tenant.key: expansion.sections]])
         }
     }
 

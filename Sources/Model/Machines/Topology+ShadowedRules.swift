@@ -70,7 +70,7 @@ extension Condition {
             && same(\.ipProtocol) && same(\.inPortGroup) && same(\.outPortGroup) && same(\.ingressPortGroup)
             && same(\.traversed) && same(\.sender) && same(\.etherType) && same(\.sourceMAC) && same(\.destinationMAC)
             && same(\.vlan) && same(\.sourceGroup) && same(\.destinationGroup) && same(\.dscp) && same(\.icmp)
-            && same(\.tcpFlags) && same(\.direction)
+            && same(\.domains) && same(\.tcpFlags) && same(\.direction)
             && (fragment == other.fragment || fragment == nil && !readsTransport)
     }
 }

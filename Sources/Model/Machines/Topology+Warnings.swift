@@ -35,7 +35,7 @@ extension Topology {
         found += leaseConflicts(on: bridges.values.filter { tenants.contains($0.path.tenant) }).map {
             "\($0.cause); \($0.remedy)"
         }
-        found += tenants.flatMap(transitRules)
+        found += tenants.flatMap(transitRules) + tenants.flatMap(egressWarnings)
         found += frontendConflicts(of: tenants).map { "\($0.description(for: tenants)); \(FrontendConflict.remedy)" }
         for pool in tenants.flatMap({ pools.values(of: $0) }) {
             for name in pool.members.compactMap(\.workload)
@@ -53,7 +53,8 @@ extension Topology {
                 return "\(start) is at \(range.host), which is not a known host with tunnels"
             }
             let overrides = router.routes.contains { route in
-                route.destination == .all(range.network.family) && route.source?.overlaps(range.network) != false
+                route.destination == .all(range.network.family) && route.group == nil
+                    && route.source?.overlaps(range.network) != false
             }
             return overrides ? "\(start) needs host egress, which the router's default route overrides" : nil
         }

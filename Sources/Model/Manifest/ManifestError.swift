@@ -102,6 +102,8 @@ extension ManifestError {
                 let name = odd.properties.name?.lowercased() ?? "special character"
                 error.items[index].remedy +=
                     "; line \(number) has a \(name), U+\(String(odd.value | 0x10000, radix: 16, uppercase: true).suffix(odd.value > 0xffff ? 6 : 4))"
+            } else if isSyntax, line.contains("*") {
+                error.items[index].remedy = "put text that begins with * in quotes, as in \"*.example.org\""
             } else if isSyntax, line.contains("::") {
                 error.items[index].remedy = "put IPv6 addresses in quotes"
             }

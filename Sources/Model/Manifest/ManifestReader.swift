@@ -144,6 +144,9 @@ package struct ManifestReader {
             readTenant(tenant.key, tenant.value)
         }
         readLinks()
+        for tenant in root["tenants"]?.members ?? [] where tenants.contains(tenant.key) {
+            if let section = tenant.value[EgressIP.section] { readEgressIPs(section, of: tenant.key) }
+        }
         guard let lab = root["lab"] else { return }
         let drawn = (topology, others)
         readLab(lab)
@@ -157,7 +160,8 @@ package struct ManifestReader {
             ObjectKind.sections(.ofTenant), ObjectKind.all.filter { [.inTenant, .tenantField].contains($0.layout) }
         )
         refuseEmpty(value, tenant, tenant, losing: endangered.keys.count { $0.tenant == tenant })
-        let members = yaml.members(value, tenant, known: kinds.map(\.section) + inline.flatMap(\.keyNames))
+        let members = yaml.members(
+            value, tenant, known: kinds.map(\.section) + inline.flatMap(\.keyNames) + [EgressIP.section])
         // Bridges first: other objects may name their ports and subnets in short.
         for member in members.filter({ $0.key == Bridge.kind.section })
             + members.filter({ $0.key != Bridge.kind.section })
@@ -175,6 +179,19 @@ package struct ManifestReader {
             if own.members.isEmpty { continue }
             let isOwn = kind.layout == .tenantField
             readObject(kind, .init(isOwn ? "default" : tenant, own, at: own.position), within: isOwn ? tenant : nil)
+        }
+    }
+
+    private mutating func readEgressIPs(_ section: Value, of tenant: String) {
+        let expansion = EgressIP.expand(section, of: tenant, in: topology, yaml)
+        let linked = exchange(&devices, with: [])
+        for kind in [Bridge.kind, Chain.kind, Router.kind] {
+            readSection(kind, expansion.sections[kind.section], within: tenant)
+        }
+        readLinks()
+        devices += linked
+        for (router, routes) in expansion.routes {
+            topology.routers[DevicePath(tenant: tenant, name: router)]?.routes += routes
         }
     }
 

@@ -11,9 +11,9 @@ package enum ManifestSchema {
             ObjectKind.all.filter { $0.layout == layout }.flatMap { $0.type.keys }
         }
         var top = sections(.plain)
-        top["tenants"] = [
-            "additionalProperties": record(own(.inTenant) + own(.tenantField), besides: sections(.ofTenant))
-        ]
+        var ofTenant = sections(.ofTenant)
+        ofTenant[EgressIP.section] = ["additionalProperties": record(EgressIP.fields.map { $0.key })]
+        top["tenants"] = ["additionalProperties": record(own(.inTenant) + own(.tenantField), besides: ofTenant)]
         top["lab"] = ["description": "Hosts and workloads for selvage lab"]
         return record(own(.mapWithDefault) + own(.top), besides: top).merging([
             "$schema": "http://json-schema.org/draft-07/schema#", "title": "Selvage manifest", "type": "object",

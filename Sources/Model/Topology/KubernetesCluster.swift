@@ -19,6 +19,8 @@ package struct KubernetesCluster: Sendable, Equatable {
         package var hasDedicatedHosts = false
         package var routedNetworks: [Prefix] = []
         package var restrictsLearners = false
+        /// Empty: NodeLocal DNSCache and the cluster's DNS Services.
+        package var dnsServers: [IPAddress] = []
     }
 
     package var path: DevicePath
@@ -89,6 +91,10 @@ extension KubernetesCluster.Settings: Record {
             "restrictLearners", \.restrictsLearners, .flag,
             "Same as the top-level `restrictWorkers`, and so affects the whole Selvage cluster"
         ).needs("dedicatedHosts").since(KubernetesCluster.dedicatedHostsFormat),
+        Field(
+            "dnsServers", \.dnsServers, Port.dnsProxyList,
+            "DNS servers whose replies count for the `domainNames` of ClusterNetworkPolicies; 8 at most"
+        ).usually("169.254.20.10, and the cluster IPs of the `kube-dns` Services").since(DomainPattern.format),
     ]
 
     private static let range = Form<DHCPRange>.described("192.0.2.100-192.0.2.110, or a network") { text in

@@ -13,6 +13,7 @@ final class RareSettings: Sendable, Equatable {
         var owner: String?
         var origin: String?
         var dhcpRelay: [IPAddress] = []
+        var dnsProxy: [IPAddress] = []
         var granted: [Prefix] = []
         var uuid: String?
         var next: HostInterface?
@@ -99,6 +100,12 @@ extension Port {
     package var dhcpRelay: [IPAddress] {
         get { rare?.fields.dhcpRelay ?? [] }
         set { change { $0.dhcpRelay = newValue } }
+    }
+
+    /// DNS servers for which the node relays the workload's queries, so that it sees the replies.
+    package var dnsProxy: [IPAddress] {
+        get { rare?.fields.dnsProxy ?? [] }
+        set { change { $0.dnsProxy = newValue } }
     }
 
     /// Networks beyond a router's port in which its tenant may choose floating, virtual and NAT addresses.

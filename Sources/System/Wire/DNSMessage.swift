@@ -7,6 +7,8 @@ package struct DNSQuery: Sendable, Equatable {
         /// An IPv4 address.
         package static let a: UInt16 = 1
         package static let ns: UInt16 = 2
+        /// An alias: the name stands for another one.
+        package static let cname: UInt16 = 5
         /// The start of a zone.
         package static let soa: UInt16 = 6
         /// A name for an address.
@@ -107,7 +109,9 @@ package struct DNSQuery: Sendable, Equatable {
 
     /// The name in lower case, without the final dot. Control characters, spaces, dots, backslashes and bytes beyond ASCII are
     /// escaped as `\NNN`.
-    package var name: String {
+    package var name: String { Self.name(of: labels) }
+
+    static func name(of labels: [some Sequence<UInt8>]) -> String {
         labels.map { label in
             var text = ""
             for byte in label {

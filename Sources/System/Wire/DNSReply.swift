@@ -7,6 +7,8 @@ package struct DNSReply: Sendable {
     private var ttlOffsets: [Int] = []
     /// End offset of each record in the answer section.
     private var answerEnds: [Int] = []
+    /// Offsets of the owner name and of the type of each record in the answer section.
+    private(set) var answerStarts: [(owner: Int, type: Int)] = []
 
     /// Parses the answer to a question; `nil` if it is malformed or belongs to another question.
     package init?(_ bytes: [UInt8], to query: DNSQuery) {
@@ -20,6 +22,7 @@ package struct DNSReply: Sendable {
         self.bytes = bytes
         let answers = Int(half(6))
         for index in 0..<answers + Int(half(8)) + Int(half(10)) {
+            let owner = at
             // A name: labels, then a zero byte or a pointer to the rest.
             while true {
                 guard at < bytes.count else { return nil }
@@ -33,6 +36,7 @@ package struct DNSReply: Sendable {
                 guard size < 64 else { return nil }
             }
             guard at + 10 <= bytes.count else { return nil }
+            if index < answers { answerStarts.append((owner, at)) }
             if half(at) != DNSQuery.RecordType.opt { ttlOffsets.append(at + 4) }
             at += 10 + Int(half(at + 8))
             guard at <= bytes.count else { return nil }

@@ -9,4 +9,4 @@ metadata:
   namespace: {{ .Release.Namespace }}
   labels: { app.kubernetes.io/name: selvage }
 data:
-  values.json: {{ pick .Values "podNetworks" "serviceNetworks" "reach" "routedNetworks" "externalIPs" "restrictWorkers" "loadBalancer" "encrypt" "mtu" "tunnel" "tunnelPort" "finishUpgradeAfter" | toJson | quote }}
+  values.json: {{ pick .Values "podNetworks" "serviceNetworks" "reach" "routedNetworks" "dnsServers" "externalIPs" "restrictWorkers" "loadBalancer" "encrypt" "mtu" "tunnel" "tunnelPort" "finishUpgradeAfter" | toJson | quote }}

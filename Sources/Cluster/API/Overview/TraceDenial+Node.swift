@@ -24,8 +24,18 @@ extension TraceDenial {
         case IPProtocol.icmp, IPProtocol.icmpv6: icmpType = tuple.sourcePort
         default: break
         }
+        if let name = verdict.blockedName {
+            guard DomainPattern(exactly: name) != nil else { return nil }
+            (domain, isQuery) = (name, true)
+        } else if let name = denial.names.compactMap(DomainPattern.init(exactly:)).min(),
+            !topology.networksClosedToDomains(of: denial.rule.tenant).contains(where: { $0.contains(tuple.destination) }
+            )
+        {
+            domain = name.description
+        }
         guard case .securityGroups(let path, let isIngress) = denial.filter else { return }
         list = isIngress ? "in" : "out"
+        if isIngress { domain = nil }
         objects = Self.groups(of: path, isIngress: isIngress, in: topology).map(\.description)
         if objects.isEmpty { return nil }
     }

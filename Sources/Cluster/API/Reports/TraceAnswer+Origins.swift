@@ -33,7 +33,8 @@ extension TraceAnswer {
                 if chain.ownership.origin?.hasPrefix("namespace:") == true {
                     direction = chain.path.name == sender?.filters.egress ? "egress" : "ingress"
                 }
-                if let text = rule.decision(by: policies) { summary.append([direction, text]) }
+                let text = chain.isPolicyTier ? rule.tierDecision(by: policies) : rule.decision(by: policies)
+                if let text { summary.append([direction, text]) }
             }
             origins.append(origin ?? "")
         }
@@ -45,6 +46,12 @@ extension TraceAnswer {
 }
 
 extension Rule {
+    fileprivate func tierDecision(by policies: [String]) -> String? {
+        guard let policy = policies.first else { return nil }
+        let verb = action == .accept ? "allowed" : action == .return ? "passed to the next tier" : "denied"
+        return "\(verb) by \(policy), rule \(id)"
+    }
+
     fileprivate func decision(by policies: [String]) -> String? {
         let names = policies.joined(separator: ", ")
         switch action {

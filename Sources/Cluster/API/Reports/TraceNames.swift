@@ -2,10 +2,11 @@
 import Agent
 import Endpoints
 import Reachability
+import Store
 import Topology
 import Wire
 
-/// Puts an address in place of the port, VIP or Service that the packet of a trace is for.
+/// Puts an address in place of the port, VIP, Service or DNS name that the packet of a trace is for.
 struct TraceNames {
     let topology: Topology
     let agent: Agent
@@ -113,7 +114,10 @@ struct TraceNames {
         }
         let port: Port
         do { port = try self.port(named: name, sender) } catch {
-            guard let origin = try origin(named: name, sender) else { throw error }
+            guard let origin = try origin(named: name, sender) else {
+                guard name.contains("."), let domain = DomainPattern(exactly: name) else { throw error }
+                return try address(of: domain, sender)
+            }
             port = try topology.port(of: origin)
             if let address = try topology.address(ofNode: port, for: tenant) { return address }
         }
@@ -123,6 +127,21 @@ struct TraceNames {
                 ?? all.first
         else {
             throw APIError.invalid("\(port.path)", "has neither an address nor a lease", "write the workload's address")
+        }
+        return address
+    }
+
+    private func address(of domain: DomainPattern, _ sender: Port) throws -> IPAddress {
+        let families = agent.addresses(of: sender).map(\.family)
+        let all = agent.addresses(of: domain.description, resolvedAt: sender.path)
+        guard let address = all.first(where: { families.contains($0.family) }) ?? all.first else {
+            throw APIError(
+                .notFound,
+                [
+                    Problem(
+                        domain.description, "is no port, and no DNS name that \(sender.path) has resolved",
+                        remedy: "write an address, or trace the lookup with 'dns \(domain) to SERVER'")
+                ])
         }
         return address
     }

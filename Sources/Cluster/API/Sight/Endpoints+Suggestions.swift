@@ -118,8 +118,12 @@ private struct TrafficWatch {
     private var waiting: ArraySlice<PortPath>
     private var sessions: [PortPath: CaptureSession] = [:]
     private var profiles: [PortPath: TrafficProfile] = [:]
+    /// Collected while the capture runs, because resolved names expire.
+    private var names: [PortPath: [IPAddress: Set<DomainPattern>]] = [:]
     private var caveats: Set<String> = []
     private let start = wallSeconds()
+
+    private static let maxNamesPerPeer = 64
 
     /// Starts the first captures, so that a refusal is still an ordinary error.
     init(_ ports: [PortPath], on node: any NodeInterface, for call: Call) async throws {
@@ -160,6 +164,10 @@ private struct TrafficWatch {
             for (port, session) in sessions where session.lostFrames > 0 || profiles[port]?.skipped ?? 0 > 0 {
                 caveats.insert("\(port) was too busy for the capture, so some of its connections may be missing.")
             }
+            // A name may have reached this host after the frames did.
+            for port in sessions.keys {
+                noteNames(of: Set((profiles[port]?.uses ?? [:]).keys.filter { !$0.isInbound }.map(\.peer)), at: port)
+            }
             sessions = [:]
             if waiting.isEmpty { return }
             try await Task.sleep(for: .nanoseconds(Captures.leaseNanoseconds) + .seconds(2))
@@ -172,6 +180,17 @@ private struct TrafficWatch {
             let frames = try await session.nextBlocks().compactMap { Pcapng.frame(in: Array($0)) }
             sessions[port] = session
             for frame in frames { profiles[port, default: TrafficProfile()].add(frame.bytes, isSent: frame.isInbound) }
+            noteNames(of: profiles[port]?.takeRecentPeers() ?? [], at: port)
+        }
+    }
+
+    private mutating func noteNames(of peers: Set<IPAddress>, at port: PortPath) {
+        let lookup = node.reports.agent.nameLookup()
+        for peer in peers {
+            for name in lookup(peer, port).compactMap(DomainPattern.init(exactly:))
+            where names[port]?[peer]?.count ?? 0 < Self.maxNamesPerPeer {
+                names[port, default: [:]][peer, default: []].insert(name)
+            }
         }
     }
 
@@ -180,6 +199,7 @@ private struct TrafficWatch {
         for index in subjects.indices {
             for port in subjects[index].ports {
                 subjects[index].uses.merge(profiles[port.path]?.uses ?? [:], uniquingKeysWith: min)
+                subjects[index].names.merge(names[port.path] ?? [:]) { $0.union($1) }
             }
         }
         let topology = node.replica.state.topology
@@ -190,7 +210,8 @@ private struct TrafficWatch {
             grouping: ports.flatMap { port in node.reports.agent.addresses(of: port).map { ($0, port) } }, by: \.0)
         let suggestion = GroupSuggestion(
             tenant: tenant, subjects: subjects, topology: topology,
-            workloads: holders.compactMapValues { $0.count == 1 ? $0[0].1 : nil })
+            workloads: holders.compactMapValues { $0.count == 1 ? $0[0].1 : nil },
+            closedToDomains: node.reports.agent.topology.networksClosedToDomains(of: tenant))
         let general = [
             "Anything outside this period is missing, such as backups, updates and logins.",
             "Captures skip frames beyond \(Captures.kilobits / 1000) Mbit/s, and ignore multicast.",

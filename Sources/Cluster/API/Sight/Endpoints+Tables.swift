@@ -66,6 +66,7 @@ struct TableEndpoints {
             var row = RouteAnswer(
                 router: name, to: "\(route.destination)", from: route.source?.description, origin: "static",
                 weight: UInt32(route.weight))
+            row.fromGroup = route.group
             switch route.nextHop {
             case .gateway(let address, let port):
                 row.via = ["\(address)"]

@@ -66,7 +66,8 @@ struct TrafficEndpoints {
                 .tenant,
                 .query(
                     "filter", .string(),
-                    "Words that must all match: parts of port names, origins, networks, protocols, ports, hosts."),
+                    "Words that must all match: parts of port names, origins, DNS names, networks, protocols, ports, hosts."
+                ),
                 .query("dropped", .boolean, "Only dropped packets."),
                 .query("checks", .boolean, "Include health checks."),
                 .query(
@@ -88,6 +89,7 @@ struct TrafficEndpoints {
             var answer = ObserveAnswer(
                 items: hosts.flatMap(\.answer.items), leftOut: hosts.reduce(0) { $0 &+ $1.answer.leftOut },
                 silent: call.visible(silent))
+            if call.query["view"] == "map" { answer.mergeQuietDomains() }
             answer.condense(view: call.query["view"], in: node.replica.state.topology)
             // A port that is gone may still have packets, so this comes last.
             if answer.items.isEmpty,

@@ -11,6 +11,8 @@ struct GroupSuggestion {
         var group: String
         var ports: [Port]
         var uses: [TrafficProfile.Use: TrafficProfile.Evidence] = [:]
+        /// The DNS names for which its workloads have resolved their servers.
+        var names: [IPAddress: Set<DomainPattern>] = [:]
     }
 
     private struct Service: Hashable {
@@ -18,6 +20,13 @@ struct GroupSuggestion {
         var port: UInt16?
         /// `nil`: the peers are listed by address.
         var group: String?
+
+        var rule: Value {
+            var rule: Value = ["protocol": .string(IPProtocol.name(of: ipProtocol))]
+            let isICMP = [IPProtocol.icmp, IPProtocol.icmpv6].contains(ipProtocol)
+            rule[isICMP ? "icmp" : "port"] = port.map { .integer(Int($0)) }
+            return rule
+        }
     }
 
     /// A service with more peers than this is opened to everybody.
@@ -29,6 +38,9 @@ struct GroupSuggestion {
     let topology: Topology
     /// The tenant's workloads by their configured and leased addresses.
     let workloads: [IPAddress: Port]
+
+    /// See ``Topology/networksClosedToDomains(of:)``.
+    let closedToDomains: Set<Prefix>
 
     /// What the rules may lack, or guess.
     var caveats: [String] {
@@ -46,6 +58,11 @@ struct GroupSuggestion {
                     failed.count > Self.maxListedFailures ? ", and \(failed.count - Self.maxListedFailures) more" : ""
                 found.append(
                     "\(subject.group) leaves out unanswered attempts: \(failed.prefix(Self.maxListedFailures).joined(separator: ", "))\(more)."
+                )
+            }
+            if !domainRules(of: subject).isEmpty {
+                found.append(
+                    "\(subject.group) allows servers by name, so lookups of other names will fail. A name also opens other sites at its addresses."
                 )
             }
             for port in subject.ports
@@ -93,18 +110,20 @@ struct GroupSuggestion {
     }
 
     private func rules(of subject: Subject, isInbound: Bool) -> [Value] {
-        let uses = subject.uses.filter { $0.key.isInbound == isInbound && $0.value != .failed }
+        let uses = subject.uses.filter { use, evidence in
+            let isAllowedByName =
+                !isInbound && subject.names[use.peer] != nil && !closedToDomains.contains { $0.contains(use.peer) }
+            return use.isInbound == isInbound && evidence != .failed && !isAllowedByName
+        }
         let services = Dictionary(grouping: uses) { use, _ in
             Service(ipProtocol: use.ipProtocol, port: use.port, group: group(of: use.peer, isInbound: isInbound))
         }
-        let rules = services.sorted {
+        var rules = services.sorted {
             ($0.key.ipProtocol, $0.key.port ?? 0, $0.key.group ?? "") < (
                 $1.key.ipProtocol, $1.key.port ?? 0, $1.key.group ?? ""
             )
         }.map { service, uses -> Value in
-            var rule: Value = ["protocol": .string(IPProtocol.name(of: service.ipProtocol))]
-            let isICMP = [IPProtocol.icmp, IPProtocol.icmpv6].contains(service.ipProtocol)
-            rule[isICMP ? "icmp" : "port"] = service.port.map { .integer(Int($0)) }
+            var rule = service.rule
             var remarks = [Self.remark(for: uses.map(\.value).min())].compactMap(\.self)
             if let group = service.group {
                 rule["group"] = .string(group)
@@ -117,6 +136,7 @@ struct GroupSuggestion {
             if !remarks.isEmpty { rule["description"] = .string(remarks.joined(separator: "; ")) }
             return rule
         }
+        if !isInbound { rules = domainRules(of: subject) + rules }
         guard rules.isEmpty, !isInbound else { return rules }
         return [
             [
@@ -124,6 +144,22 @@ struct GroupSuggestion {
                 "description": "placeholder: a group without out rules allows all egress",
             ]
         ]
+    }
+
+    /// Includes names with addresses that `domains` never match, because their lookups would fail otherwise.
+    private func domainRules(of subject: Subject) -> [Value] {
+        var names: [Service: Set<DomainPattern>] = [:]
+        for (use, evidence) in subject.uses where !use.isInbound && evidence != .failed {
+            guard let known = subject.names[use.peer] else { continue }
+            names[Service(ipProtocol: use.ipProtocol, port: use.port), default: []].formUnion(known)
+        }
+        return names.sorted { ($0.key.ipProtocol, $0.key.port ?? 0) < ($1.key.ipProtocol, $1.key.port ?? 0) }
+            .flatMap { service, patterns in
+                let all = patterns.sorted().map(Value.text)
+                return stride(from: 0, to: all.count, by: DomainPattern.perRule).map { start in
+                    service.rule.merging(["domains": .array(Array(all[start...].prefix(DomainPattern.perRule)))])
+                }
+            }
     }
 
     private static func remark(for evidence: TrafficProfile.Evidence?) -> String? {

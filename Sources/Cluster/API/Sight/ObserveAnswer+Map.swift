@@ -12,6 +12,24 @@ extension ObserveAnswer {
         var verdict: String
     }
 
+    private static let domainRole = "domain:"
+    private static let maxDomains = 20
+
+    /// Keeps the busiest DNS names as nodes of their own. Call this with the sums of all hosts.
+    mutating func mergeQuietDomains() {
+        var packets: [String: UInt64] = [:]
+        for item in items {
+            guard let role = item.what.toRole, role.hasPrefix(Self.domainRole) else { continue }
+            packets[role, default: 0] &+= item.amount.packets
+        }
+        let quiet = Set(
+            packets.sorted { ($1.value, $0.key) < ($0.value, $1.key) }.dropFirst(Self.maxDomains).map(\.key))
+        for (place, item) in items.enumerated() where item.what.toRole.map(quiet.contains) == true {
+            let isStoppedEarly = item.what.verdict == "dropped" && (item.what.to ?? item.what.from) == item.what.from
+            items[place].what.toRole = isStoppedEarly ? "blocked:" : "outside:"
+        }
+    }
+
     /// Sums up the items by the roles of their ends, by service and by verdict. Each sum keeps its latest item as a sample.
     mutating func groupByRole(in topology: Topology) {
         var roles: [String?: String] = [:]
@@ -29,9 +47,12 @@ extension ObserveAnswer {
             // Without tracking, a UDP reply looks like a new connection to the client's port.
             if what.verdict == "passed", what.protocol == "udp", what.port ?? 0 >= 32_768 { continue }
             let isStoppedEarly = what.verdict == "dropped" && (what.to == nil || what.to == what.from)
+            var server = what.toRole ?? (isStoppedEarly ? "blocked:" : role(what.to))
+            if what.toRole == nil, isStoppedEarly || server == "outside:", let name = what.query ?? what.domain {
+                server = Self.domainRole + name
+            }
             let edge = Edge(
-                from: what.fromRole ?? role(what.from),
-                to: what.toRole ?? (isStoppedEarly ? "blocked:" : role(what.to)),
+                from: what.fromRole ?? role(what.from), to: server,
                 ipProtocol: what.protocol, port: what.port, verdict: what.verdict)
             item.what.fromRole = edge.from
             item.what.toRole = edge.to

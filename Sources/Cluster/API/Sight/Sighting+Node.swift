@@ -27,7 +27,7 @@ extension ObserveAnswer {
             query["tenant"], query["view"],
             SightingFilter(query["filter"] ?? "", in: agent.topology, of: query["tenant"])
         )
-        let origins = SightingOrigins(agent.topology, for: query["viewer"])
+        let origins = SightingOrigins(agent, for: query["viewer"])
         self.init(items: [], leftOut: 0)
         for (thread, log) in agent.trafficLogs().enumerated() {
             leftOut &+= log.leftOut(since: since, of: tenant.map(Tag.tenant))

@@ -12,6 +12,8 @@ struct SightingFilter {
         /// The port that it names. Packets for its addresses fit too, wherever in its tenant they end.
         var port: Port?
         var origins: [OriginName] = []
+        /// Set if it could be a DNS name with several labels.
+        var domain: DomainPattern?
     }
     private let words: [Word]
     private let topology: Topology
@@ -28,6 +30,7 @@ struct SightingFilter {
                 port: try? topology.port(namedOrMadeFor: text, of: tenant))
             let origins = topology.origins(named: text, of: tenant)
             if !origins.isEmpty, (try? topology.party(named: text, of: tenant)) == nil { word.origins = origins }
+            if text.contains("."), word.port == nil { word.domain = try? DomainPattern(parsing: text) }
             return word
         }
     }
@@ -36,7 +39,8 @@ struct SightingFilter {
     var unknownWord: String? {
         let known = Set((0...UInt8.max).map(IPProtocol.name) + ["arp", "ipv4", "ipv6", "outside"])
         return words.first { word in
-            if word.network != nil || word.port != nil || !word.origins.isEmpty || known.contains(word.text)
+            if word.network != nil || word.port != nil || word.domain != nil || !word.origins.isEmpty
+                || known.contains(word.text)
                 || UInt16(word.text.trimmingPrefix(":")) != nil
             {
                 return false
@@ -58,6 +62,9 @@ struct SightingFilter {
             if let port = word.port, what.to?.hasPrefix(port.path.device.tenant + "/") == true,
                 port.addresses.contains(where: { "\($0.address)" == what.destination })
             {
+                return true
+            }
+            if let domain = word.domain, let name = what.query ?? what.domain, Set([domain]).matches(name) {
                 return true
             }
             if !word.origins.isEmpty { return word.origins.contains(where: what.involves) }

@@ -6,7 +6,7 @@ import Reachability
 import Topology
 import Wire
 
-/// Adds origins to observed packets. It uses today's topology, so deleted pods have only their ports' names.
+/// Adds origins and DNS names to observed packets. It uses today's topology, so deleted pods have only their ports' names.
 struct SightingOrigins {
     private struct Listener: Hashable {
         var tenant: String
@@ -18,10 +18,11 @@ struct SightingOrigins {
 
     private let topology: Topology
     private let viewer: String?
+    private let names: (IPAddress, PortPath) -> [String]
     private var vips: [Listener: DevicePath] = [:]
 
-    init(_ topology: Topology, for viewer: String?) {
-        (self.topology, self.viewer) = (topology, viewer)
+    init(_ agent: Agent, for viewer: String?) {
+        (topology, names, self.viewer) = (agent.topology, agent.nameLookup(), viewer)
         for vip in topology.vips.values where viewer ?? vip.path.tenant == vip.path.tenant {
             let (tenant, number) = (vip.path.tenant, vip.transport.number)
             for address in vip.addresses {
@@ -49,8 +50,18 @@ struct SightingOrigins {
         }
         let stop = fate.drop == nil ? nil : fate.to.flatMap { topology.ports[$0] }
         let deciding = fate.drop == nil ? fate.rules : fate.decidingRule.map { [$0] } ?? []
-        let policies = deciding.filter { viewer ?? $0.tenant == $0.tenant }.flatMap {
-            topology.generatedChain(of: $0)?.policies(behind: $0.rule, droppedAt: stop) ?? []
+        var policies: [String] = []
+        for rule in deciding where viewer ?? rule.tenant == rule.tenant {
+            guard let chain = topology.generatedChain(of: rule) else { continue }
+            let own = chain.policies(behind: rule.rule, droppedAt: stop)
+            policies += own
+            if chain.isPolicyTier, let policy = own.first {
+                what.policyRules = (what.policyRules ?? [:]).merging([policy: rule.rule]) { first, _ in first }
+            }
+        }
+        if what.from != nil, let from = fate.from {
+            what.query = pattern.blockedName
+            what.domain = pattern.destination.flatMap { names($0, from).first }
         }
         if !policies.isEmpty { what.policies = Set(policies).sorted() }
         if what.rule != nil, let list = fate.decidingRule?.listName {

@@ -55,6 +55,8 @@ struct TrafficProfile {
     private var flows: [Tuple: Flow] = [:]
     /// Peers with which the workload has exchanged ICMP errors.
     private var refusing: Set<IPAddress> = []
+    /// The peers that the workload has sent to since the last ``takeRecentPeers()``.
+    private var recentPeers: Set<IPAddress> = []
     /// Frames of further connections, for which there was no room.
     private(set) var skipped = 0
 
@@ -87,9 +89,12 @@ struct TrafficProfile {
         default: break
         }
         guard flows.count < Self.maxFlows || flows[tuple] != nil else { return skipped += 1 }
+        if isSent { recentPeers.insert(tuple.peer) }
         let direction: WritableKeyPath<Flow, Direction> = isSent ? \.sent : \.received
         flows[tuple, default: Flow(wasFirstSent: isSent)][keyPath: direction.appending(path: counter)] += 1
     }
+
+    mutating func takeRecentPeers() -> Set<IPAddress> { exchange(&recentPeers, with: []) }
 
     /// The best evidence for each use.
     var uses: [Use: Evidence] {

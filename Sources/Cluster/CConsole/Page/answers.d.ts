@@ -97,6 +97,8 @@ type Denial = {
     destination: string;
     port?: number;
     icmpType?: number;
+    domain?: string;
+    isQuery?: boolean;
 };
 type Trace = {
     steps: string[][];
@@ -122,6 +124,9 @@ type Packets = {
     toOrigin?: string;
     vipOrigin?: string;
     policies?: string[];
+    policyRules?: Record<string, string>;
+    domain?: string;
+    query?: string;
     ruleOwner?: string;
     fromRole?: string;
     toRole?: string;

@@ -40,7 +40,10 @@ final class CollectorSignal: Sendable {
 extension Agent {
     /// Sets the format that the cluster is upgraded to, which decides what the datapath may track. Takes effect with the next
     /// topology. Doesn't block.
-    package func setFormat(_ format: UInt8) { self.format.store(format, ordering: .relaxed) }
+    package func setFormat(_ format: UInt8) {
+        self.format.store(format, ordering: .relaxed)
+        state.setStoresNames(format >= DomainPattern.format)
+    }
 
     package var isTrackingAllowed: Bool { format.load(ordering: .relaxed) >= TunnelKeys.trackingFormat }
 

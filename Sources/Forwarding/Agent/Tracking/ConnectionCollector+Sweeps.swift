@@ -93,7 +93,8 @@ extension ConnectionCollector {
         progress.firstUse = progress.firstUse.filter { seen.contains($0.key) }
         // Only reviews expire idle entries, so schedule the next within a quarter of the shortest configured lifetime. But limit
         // reviews to a twentieth of the time, at 2.5 microseconds an entry.
-        let shortest = view.withLock { $0.fabric }.topology.settings.values.flatMap(\.lifetimes.values).min()
+        let shortest = view.withLock { $0.fabric }.topology.settings.values
+            .flatMap { $0.lifetimes.filter { $0.key != .domains }.values }.min()
         let wanted = min(Self.reviewInterval, shortest.map { UInt64($0) * 250_000_000 } ?? .max)
         progress.nextReview = now &+ max(wanted, min(count * 50_000, Self.reviewInterval))
         noticeFlush(inAllZones: true, now: now)

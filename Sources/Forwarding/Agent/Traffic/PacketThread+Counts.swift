@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import Datapath
 import Fabric
+import FlowState
 import FlowTables
 import Simulation
 import Topology
@@ -11,6 +12,8 @@ struct FlowAccount {
     var tally: Tally
     /// See ``TrafficPattern/isOngoing``.
     var isOngoing: Bool
+    /// The resolved names that the flow's new connections renew; 0: none. An optional would take another word in each flow.
+    var namesTag = Tag(bits: 0)
 }
 
 /// Counts every packet once: at its upcall, or by the counters of its flow. These are read each second, and before the
@@ -27,15 +30,32 @@ extension PacketThread {
         let continues =
             simulator.verdict.tracking?.role ?? .opening != .opening
             || key.tcpFlags & mask.bits.tcpFlags & TCPFlags.ack != 0 || hasState && !simulator.verdict.beginsConnection
-        return FlowAccount(
+        var account = FlowAccount(
             tally: counts.tally(of: simulator.verdict, from: from, isSourceTranslated: isTranslated, epoch.fabric),
             isOngoing: simulator.verdict.drop == nil && continues)
+        if let tag = simulator.verdict.namesTag, simulator.verdict.drop == nil { account.namesTag = tag }
+        return account
+    }
+
+    /// Counts a query by TCP that the simulator has just blocked.
+    func countBlockedQuery(_ question: NameQuestion, at port: PortIndex) {
+        let tally = counts.tally(of: simulator.verdict, from: port, isSourceTranslated: false, epoch.fabric)
+        guard let sender = tally.sender else { return }
+        let (amount, client) = (Amount(packets: 1, bytes: UInt64(question.query.encoded().count)), question.client)
+        let pattern = TrafficPattern(
+            etherType: client.address.family == .ipv4 ? EtherType.ipv4 : EtherType.ipv6, ipProtocol: IPProtocol.tcp,
+            source: client.address, destination: client.serverAddress, port: DNSQuery.port,
+            blockedName: simulator.verdict.blockedName)
+        tally.add(amount)
+        trafficLog.add(amount, pattern, tally.fate, from: sender, now: now)
     }
 
     /// Counts the packet that was simulated last.
     func countPacket(_ key: FlowKey, length: Int) {
         guard let account = account(for: key, .exact) else { return }
-        add(Amount(packets: 1, bytes: UInt64(length)), to: account, key, .exact)
+        add(
+            Amount(packets: 1, bytes: UInt64(length)), to: account, key, .exact,
+            blockedName: simulator.verdict.blockedName)
     }
 
     /// Reads the counters of up to ``AgentLimits/flowsPerStep`` flows, and reports their use to their connections.
@@ -70,11 +90,20 @@ extension PacketThread {
         if more.packets > 0 { add(more, to: account, record.sample, flows.mask(of: record)) }
     }
 
-    private func add(_ amount: Amount, to account: FlowAccount, _ key: FlowKey, _ mask: FlowMask) {
+    private func add(
+        _ amount: Amount, to account: FlowAccount, _ key: FlowKey, _ mask: FlowMask, blockedName: String? = nil
+    ) {
         account.tally.add(amount)
+        if account.namesTag.bits != 0 {
+            var newEntries = NewLogEntries()
+            state.renewNames(account.namesTag, now: now, newEntries: &newEntries)
+            replicate(newEntries, news: [])
+        }
         let fate = account.tally.fate
         guard let sender = account.tally.sender, Self.isWorthLogging(key, fate.drop) else { return }
-        trafficLog.add(amount, TrafficPattern(key, mask, isOngoing: account.isOngoing), fate, from: sender, now: now)
+        var pattern = TrafficPattern(key, mask, isOngoing: account.isOngoing)
+        pattern.blockedName = blockedName
+        trafficLog.add(amount, pattern, fate, from: sender, now: now)
     }
 
     /// Machines send ARP and multicasts all the time. These matter only if their sender is at fault.

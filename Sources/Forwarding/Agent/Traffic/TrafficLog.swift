@@ -10,6 +10,8 @@ package struct TrafficPattern: Hashable, Sendable {
     package var source: IPAddress?
     package var destination: IPAddress?
     package var port: UInt16?
+    /// For DNS queries that rules have blocked, the name in them.
+    package var blockedName: String?
     /// Whether they continue or answer connections.
     package var isOngoing = false
 

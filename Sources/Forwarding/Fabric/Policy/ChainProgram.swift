@@ -61,7 +61,7 @@ package struct ChainExtra: Sendable {
     /// The property that is compared.
     package enum Kind: UInt8, Sendable {
         case inPort, outPort, inGroup, outGroup, ingressGroup, samePort, sameHost, traversed
-        case sourceMAC, destinationMAC, sourceGroup, destinationGroup
+        case sourceMAC, destinationMAC, sourceGroup, destinationGroup, domains
 
         /// Whether it reads nothing of the packet.
         var isFree: Bool { rawValue <= Kind.traversed.rawValue }
@@ -70,7 +70,7 @@ package struct ChainExtra: Sendable {
     package var isInverted: Bool
     /// The result if the packet has no such port or field.
     package var whenAbsent: Bool
-    /// Index of an address group.
+    /// Index of an address group, or in ``ChainDomains/patterns``.
     package var reference: Int32
     /// A tag or a MAC; for a set of ports, its position in ``ChainView/tags``.
     package var value: UInt64
@@ -96,6 +96,15 @@ package struct ChainView {
     package var flagsMask: UInt16
     /// The union of ``ChainEntry/transitDimensions``.
     package var transitDimensions: UInt16
+    package var domains: Unmanaged<ChainDomains>?
+}
+
+/// The `domains` of a chain's rules.
+package final class ChainDomains: Sendable {
+    package let tenant: Tag
+    package let patterns: [Set<DomainPattern>]
+
+    init(_ source: ChainSource) { (tenant, patterns) = (.tenant(source.path.tenant), source.domains) }
 }
 
 /// One dimension, divided into intervals. Within an interval, the same entries may match.
@@ -137,10 +146,13 @@ package final class ChainProgram: @unchecked Sendable {  // written in `init` on
     package let kind: Kind
     package let view: ChainView
     private let arena: Arena
+    private let domains: ChainDomains?
 
     init(_ source: ChainSource, tag: Tag, kind: Kind = .chain) {
         path = source.path
         self.kind = kind
+        let domains = source.domains.isEmpty ? nil : ChainDomains(source)
+        self.domains = domains
         let arena = Arena()
         let words = (source.entries.count + 63) / 64
         var rows: [UInt64] = []
@@ -162,7 +174,8 @@ package final class ChainProgram: @unchecked Sendable {  // written in `init` on
             tag: tag, count: source.entries.count, words: words, entries: arena.keep(source.entries),
             extras: arena.keep(source.extras), tags: arena.keep(source.tags), dimensions: arena.keep(dimensions),
             rows: arena.keep(rows),
-            flagsMask: source.flagsMask, transitDimensions: source.entries.reduce(0) { $0 | $1.transitDimensions })
+            flagsMask: source.flagsMask, transitDimensions: source.entries.reduce(0) { $0 | $1.transitDimensions },
+            domains: domains.map(Unmanaged.passUnretained))
         self.arena = arena
     }
 }

@@ -21,6 +21,7 @@ struct ChainSource {
     var extras: [ChainExtra] = []
     var tags: [UInt64] = []
     var flagsMask: UInt16 = 0
+    var domains: [Set<DomainPattern>] = []
     /// Sets of values by dimension, each with the index of its entry.
     private var sets: [[(entry: Int, values: Values)]] = Array(repeating: [], count: Dimension.allCases.count)
 
@@ -63,7 +64,14 @@ struct ChainSource {
             if let match = line.condition.tcpFlags { flagsMask |= match.value.mask }
         }
         for rule in lines {
-            let parts = Parts(rule.condition, tenant: path.tenant, group)
+            var parts = Parts(rule.condition, tenant: path.tenant, group)
+            if let patterns = rule.condition.domains {
+                let extra = ChainExtra(
+                    kind: .domains, isInverted: false, whenAbsent: false, reference: Int32(domains.count), value: 0,
+                    mask: 0)
+                parts.extras.append((extra, []))
+                domains.append(patterns)
+            }
             var entry = ChainEntry(
                 dimensions: 0, action: rule.action, target: rule.target, rule: Int32(rule.place), extraStart: 0,
                 freeCount: 0, extraCount: 0)

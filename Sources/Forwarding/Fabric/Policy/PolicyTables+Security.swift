@@ -68,7 +68,8 @@ extension PolicyTables {
             let source = ChainSource(group.path, lines) { indexOfGroup[DevicePath(tenant: tenant, name: $0)] ?? -1 }
             let names = rules.map {
                 SecurityRuleLabel(
-                    id: $0.id, text: ReleasedText.securityRule("\($0)", isIngress: isInward), isBuiltIn: false)
+                    id: $0.id, text: ReleasedText.securityRule("\($0)", isIngress: isInward), isBuiltIn: false,
+                    domains: $0.domains)
             }
             put(ChainProgram(source, tag: .portGroup(group.path), kind: .security(names)), at: index)
         }

@@ -17,9 +17,17 @@ package struct RuleName: Sendable, Hashable {
     package var text: String
     /// See ``SecurityRuleLabel/isBuiltIn``.
     package var isBuiltIn = false
+    /// The rule's `domains`, if it has any.
+    package var domains: Set<DomainPattern>?
 
     package var list: String { listName.description }
     package var tenant: String { listName.path.tenant }
+
+    /// Leaves out the text and the domains, which can be long.
+    package func hash(into hasher: inout Hasher) {
+        hasher.combine(listName)
+        hasher.combine(rule)
+    }
 }
 
 /// A compiled security group rule as users see it.
@@ -28,6 +36,7 @@ package struct SecurityRuleLabel: Sendable {
     package var text: String
     /// Whether all security groups have this rule implicitly, such as the rule that accepts ARP.
     var isBuiltIn: Bool
+    var domains: Set<DomainPattern>?
 }
 
 extension Fabric {
@@ -46,7 +55,9 @@ extension Fabric {
         switch tables.policy.kind(reference.chain) {
         case .chain:
             guard let rules = topology.chains[path]?.rules, rules.indices.contains(place) else { return nil }
-            return RuleName(listName: .init(.chain, path), rule: rules[place].id, text: rules[place].description)
+            return RuleName(
+                listName: .init(.chain, path), rule: rules[place].id, text: rules[place].description,
+                domains: rules[place].condition.domains)
         case .translation:
             guard let translation = topology.routers[path]?.translation, let rule = translation.rule(place) else {
                 return nil
@@ -56,7 +67,8 @@ extension Fabric {
             guard rules.indices.contains(place) else { return nil }
             let rule = rules[place]
             return RuleName(
-                listName: .init(.securityGroup, path), rule: rule.id, text: rule.text, isBuiltIn: rule.isBuiltIn)
+                listName: .init(.securityGroup, path), rule: rule.id, text: rule.text, isBuiltIn: rule.isBuiltIn,
+                domains: rule.domains)
         }
     }
 }

@@ -25,6 +25,14 @@ package struct RouteRecord: Sendable {
     package var gateway: IPAddress
     /// Identifies the route where flows are shared among routes of equal cost. The same on every host.
     package var identity: UInt64
+    /// The tag of the group that the packet's ingress port must be in; 0: any port.
+    package var group: UInt64 = 0
+
+    /// Whether both routes are for the same packets, and neither is preferred.
+    @inline(__always)
+    package func ranksEqual(to other: RouteRecord) -> Bool {
+        sourceLength == other.sourceLength && weight == other.weight && source == other.source && group == other.group
+    }
 }
 
 extension RouteRecord {
@@ -67,7 +75,8 @@ package struct RoutingTable: Sendable {
         var rest = run
         if first.length == length {
             let list = (routesOf[first] ?? []).sorted {
-                ($1.sourceLength, $0.weight, $0.identity) < ($0.sourceLength, $1.weight, $1.identity)
+                if ($0.group == 0) != ($1.group == 0) { return $1.group == 0 }
+                return ($1.sourceLength, $0.weight, $0.identity) < ($0.sourceLength, $1.weight, $1.identity)
             }
             nodes[Int(index)].value = Int32(runs.count)
             runs.append(routes.count..<routes.count + list.count)

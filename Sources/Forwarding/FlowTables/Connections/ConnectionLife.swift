@@ -57,6 +57,7 @@ public struct ConnectionLifetimes: Sendable, Equatable {
             case .udp: udp = value
             case .icmp: icmp = value
             case .other: other = value
+            case .domains: break
             }
         }
     }

@@ -15,6 +15,8 @@ package struct Denial: Sendable, Equatable {
     package var rule: RuleName
     /// The packet as the rules saw it, after any NAT before them.
     package var tuple: ConnectionTuple
+    /// The names for which the sender has resolved the destination.
+    package var names: [String] = []
 }
 
 extension Simulator {
@@ -28,6 +30,11 @@ extension Simulator {
         if rule.listName.kind == .securityGroup {
             denial.filter = .securityGroups(
                 of: fabric.portPaths[Int(port)], isIngress: chain == portRecords[Int(port)].receivedChain)
+        }
+        if key.ipDestination == original.ipDestination, current.ingressPort >= 0,
+            portRecords[Int(current.ingressPort)].tenant == .tenant(rule.tenant)
+        {
+            denial.names = senderNames
         }
         if let published = current.published, !published.isReply { denial.tuple.source = published.address }
         verdict.trace[verdict.trace.count - 1].denial = denial

@@ -295,6 +295,7 @@ extension Simulator {
             return (key.etherDestination.bits & extra.mask == extra.value) != extra.isInverted
         case .sourceGroup: return isInGroup(extra, place, isSource: true)
         case .destinationGroup: return isInGroup(extra, place, isSource: false)
+        case .domains: return wasResolved(extra, chain, place)
         }
     }
 
@@ -308,11 +309,15 @@ extension Simulator {
 
     /// Whether a port is in a group. The verdict depends on the port's tag, which covers its groups.
     private mutating func isMember(_ port: Int32, _ extra: ChainExtra) -> Bool {
-        guard port >= 0 else { return extra.whenAbsent }
+        port < 0 ? extra.whenAbsent : isMember(port, of: extra.value) != extra.isInverted
+    }
+
+    @inline(__always)
+    mutating func isMember(_ port: Int32, of group: UInt64) -> Bool {
         let record = portRecords[Int(port)]
         for offset in 0..<Int(record.groupCount)
-        where fabric.tables.portGroups[Int(record.groupStart) + offset] == extra.value { return !extra.isInverted }
-        return extra.isInverted
+        where fabric.tables.portGroups[Int(record.groupStart) + offset] == group { return true }
+        return false
     }
 
     private mutating func isInGroup(_ extra: ChainExtra, _ place: FilterContext, isSource: Bool) -> Bool {

@@ -13,10 +13,12 @@ package struct BridgeClient: Sendable, Hashable {
     var mac: MACAddress
     var serverMAC: MACAddress
     package var address: IPAddress
-    var serverAddress: IPAddress
+    package var serverAddress: IPAddress
     /// The machine's UDP or TCP port.
     var sourcePort: UInt16
     package var service = Service.names
+    /// Whether the server is one of the port's `dnsProxy`, and not the bridge's own.
+    var isRelayed = false
 
     /// Frame with a TCP segment of the server. Metadata has a hop limit of 1, so a machine can't route it on to
     /// its containers.

@@ -19,57 +19,80 @@ extension Simulator {
     mutating func answerName(
         _ program: NameProgram, _ index: Int32, _ port: InPlace<PortRecord>, _ packet: borrowing SimulatedPacket
     ) -> Bool {
-        guard let server = askedServer(program, port.device) else { return false }
-        verdict.mask.include(.ipProtocol)
-        let isTCP = key.ipProtocol == IPProtocol.tcp
-        guard isTCP || key.ipProtocol == IPProtocol.udp else { return false }
-        verdict.mask.include(.ipFragment)
-        guard key.ipFragment == FragmentKind.none else { return false }
-        guard readPort(key.destinationPort, isSource: false, in: PortRange(DNSQuery.port, DNSQuery.port)) else {
-            return false
-        }
-        verdict.isCacheable = false
-        let bytes = transportBytes(packet)
-        guard !bytes.isEmpty, !key.etherSource.isGroup, key.sourcePort != DNSQuery.port else {
-            drop(.malformed, at: index)
-            return true
-        }
+        guard let server = askedServer(program, port.device), isForDNSPort else { return false }
         let client = BridgeClient(
             tenant: port.tenant, port: port.tag, mac: key.etherSource, serverMAC: server.mac, address: key.ipSource,
             serverAddress: server.address, sourcePort: key.sourcePort)
-        if isTCP {
-            guard let segment = TCPSegment(bytes) else {
-                drop(.malformed, at: index)
-                return true
+        takeQuery(of: client, resolvers: program.service.resolvers, at: index, packet)
+        return true
+    }
+
+    /// Whether the packet is an unfragmented TCP segment or UDP datagram for port 53.
+    var isForDNSPort: Bool {
+        mutating get {
+            verdict.mask.include(.ipProtocol)
+            guard key.ipProtocol == IPProtocol.tcp || key.ipProtocol == IPProtocol.udp else { return false }
+            verdict.mask.include(.ipFragment)
+            guard key.ipFragment == FragmentKind.none else { return false }
+            return readPort(key.destinationPort, isSource: false, in: PortRange(DNSQuery.port, DNSQuery.port))
+        }
+    }
+
+    /// Ends the walk of a packet that ``isForDNSPort``: it is answered, forwarded, or passed to its TCP connection.
+    mutating func takeQuery(
+        of client: BridgeClient, resolvers: [IPAddress], at index: Int32, _ packet: borrowing SimulatedPacket
+    ) {
+        verdict.isCacheable = false
+        let bytes = transportBytes(packet)
+        guard !bytes.isEmpty, !key.etherSource.isGroup, key.sourcePort != DNSQuery.port else {
+            return drop(.malformed, at: index)
+        }
+        if key.ipProtocol == IPProtocol.tcp {
+            guard let segment = TCPSegment(bytes) else { return drop(.malformed, at: index) }
+            if isTracing {
+                let server = client.isRelayed ? "the DNS proxy" : "the bridge's name server"
+                note("dns", Int(index), "a TCP segment for \(server)")
             }
-            if isTracing { note("dns", Int(index), "a TCP segment for the bridge's name server") }
-            verdict.bridgeSegment = BridgeSegment(segment, client: client, resolvers: program.service.resolvers)
+            verdict.bridgeSegment = BridgeSegment(segment, client: client, resolvers: resolvers)
             if verdict.drop == nil { verdict.drop = .consumed }
-            return true
+            return
         }
         guard bytes.count <= 8 + SimulationLimits.nameQuestion, let query = DNSQuery(Array(bytes.dropFirst(8))) else {
             if isTracing { note("dns", Int(index), "not a DNS query") }
-            drop(.malformed, at: index)
-            return true
+            return drop(.malformed, at: index)
         }
-        let question = NameQuestion(query: query, resolvers: program.service.resolvers, client: client)
-        let (answer, words) = reply(to: query, program, at: index)
-        if isTracing { note("dns", Int(index), "\(DNSQuery.name(of: query.type)) \(query.name): \(words)") }
-        if let answer {
+        let question = NameQuestion(query: query, resolvers: resolvers, client: client)
+        if let answer = reply(to: question, at: index) {
             self.answer(question.frame(answer), from: index, isFromBridge: true)
         } else {
             verdict.question = question
             if verdict.drop == nil { verdict.drop = .consumed }
         }
-        return true
     }
 
-    /// Answers a query that came by TCP; `nil`: resolvers have to be asked.
+    /// Answers a query that came by TCP; `nil`: resolvers have to be asked. The verdict says whether rules have blocked it.
     package mutating func answer(to question: NameQuestion) -> [UInt8]? {
-        guard let index = fabric.port(question.client.port)?.value, !portRecords[Int(index)].isRouter,
-            let program = fabric.tables.responders[portRecords[Int(index)].device]?.names
-        else { return question.query.answer(code: .refused, isOwn: false) }
-        return reply(to: question.query, program, at: index).answer
+        verdict.reset()
+        guard let index = fabric.port(question.client.port)?.value, !portRecords[Int(index)].isRouter else {
+            return question.query.answer(code: .refused, isOwn: false)
+        }
+        return reply(to: question, at: index)
+    }
+
+    /// `nil` if resolvers have to be asked.
+    private mutating func reply(to question: NameQuestion, at index: Int32) -> [UInt8]? {
+        let query = question.query
+        let (answer, words) = localReply(to: question, at: index)
+        let isAllowed = answer != nil || mayResolve(query.name, at: index)
+        if isTracing {
+            let outcome = isAllowed ? words : "no such name, because no domains of the port's security groups match it"
+            note("dns", Int(index), "\(DNSQuery.name(of: query.type)) \(query.name): \(outcome)")
+            if answer == nil, isAllowed { noteRule(allowing: query.name, at: index) }
+        }
+        if isAllowed { return answer }
+        block(query.name, at: index)
+        // REFUSED would end the search list in musl and c-ares. Without an SOA record, clients don't cache this reply.
+        return query.answer(code: .noName, isOwn: false)
     }
 
     /// The name server that a packet is for.
@@ -90,14 +113,16 @@ extension Simulator {
     }
 
     /// Answer to a query, with a description for traces. The answer is `nil` if resolvers have to be asked.
-    private mutating func reply(to query: DNSQuery, _ program: NameProgram, at index: Int32) -> (
-        answer: [UInt8]?, words: String
-    ) {
+    private mutating func localReply(to question: NameQuestion, at index: Int32) -> (answer: [UInt8]?, words: String) {
         typealias RecordType = DNSQuery.RecordType
-        let device = portRecords[Int(index)].device
+        let (query, device) = (question.query, portRecords[Int(index)].device)
         guard query.operation == 0 else { return (query.answer(code: .notImplemented), "operation not supported") }
-        guard query.recordClass == 1 else { return (query.answer(code: .refused), "class not supported") }
         if RecordType.transfers.contains(query.type) { return (query.answer(code: .refused), "zone transfer refused") }
+        if question.client.isRelayed { return (nil, "relayed by the host to \(question.client.serverAddress)") }
+        guard query.recordClass == 1 else { return (query.answer(code: .refused), "class not supported") }
+        guard let program = fabric.tables.responders[device]?.names else {
+            return (query.answer(code: .refused, isOwn: false), "the bridge has no DNS server")
+        }
         let (name, domain) = (query.name, program.service.domain)
         let start = DNSQuery.Record(zone: domain, seconds: min(5, program.service.lifetime))
         let none = query.answer(authority: [start], code: .noName)

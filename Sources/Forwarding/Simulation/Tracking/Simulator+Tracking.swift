@@ -469,8 +469,9 @@ extension Simulator {
         verdict.mask.include(.ipFragment)
         readFlags()
         if scope.zones[fabric.tag(port)] != nil || packet.key.trackingPass != nil { includePass(at: port) }
+        // Flows are revalidated asynchronously, so such a flow could drop the SYN that follows a DNS reply.
         return verdict.drop == .filtered && isGeneral && verdict.logs.isEmpty && found.obstacle == nil
-            && !found.isBalancedByNode
+            && !found.isBalancedByNode && verdict.namesTag == nil
     }
 
     mutating func walk(_ packet: borrowing SimulatedPacket, at port: PortIndex, assuming assumption: Assumption)

@@ -12,6 +12,9 @@ package struct NetworkPolicy: Sendable, Equatable {
         case anyone
         case pods(PodSelection)
         case networks(Set<Prefix>)
+        /// Only ClusterNetworkPolicies have these two, and only for egress.
+        case nodes(LabelSelector)
+        case domains(Set<DomainPattern>)
     }
 
     enum Ports: Sendable, Equatable {

@@ -73,19 +73,28 @@ struct NamedPort: Sendable, Hashable {
 /// A namespace.
 package struct Namespace: Sendable, Equatable {
     let labels: [String: String]
+    /// A port group of the tenant that all its pods are in.
+    let portGroup: String?
 
-    package init(_ value: Value) { labels = value.labels }
+    static let portGroupAnnotation = "selvage/port-group"
+
+    package init(_ value: Value) {
+        labels = value.labels
+        portGroup = value.annotation(Self.portGroupAnnotation).flatMap { $0.isEmpty ? nil : $0 }
+    }
 }
 
-/// The addresses and the zone of a Node, and whether it should announce those of load balancers.
+/// The addresses, labels and zone of a Node, and whether it should announce those of load balancers.
 package struct NodeAddresses: Sendable, Equatable {
     let addresses: [IPAddress]
+    let labels: [String: String]
     let zone: String?
     let isStandby: Bool
 
     package init(_ value: Value) {
         addresses = (value["status"]?.list("addresses") ?? []).compactMap { $0["address"]?.address }
-        zone = value.labels["topology.kubernetes.io/zone"]
+        labels = value.labels
+        zone = labels["topology.kubernetes.io/zone"]
         isStandby =
             value["spec"]?["unschedulable"] == true
             || value.labels["node.kubernetes.io/exclude-from-external-load-balancers"] != nil

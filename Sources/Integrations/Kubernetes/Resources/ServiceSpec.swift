@@ -34,6 +34,8 @@ package struct ServiceSpec: Sendable, Equatable {
     let prefersSameNode: Bool
     let loadBalancer: LoadBalancer?
     let selector: [String: String]
+    /// Whether it has the label of the cluster's DNS Services.
+    let isDNS: Bool
 
     /// Tells proxies to ignore a Service or an EndpointSlice. A Service with a cluster IP can have it, too.
     fileprivate static let headlessLabel = "service.kubernetes.io/headless"
@@ -48,7 +50,7 @@ package struct ServiceSpec: Sendable, Equatable {
         else { return nil }
         clusterIPs = ((spec["clusterIPs"] ?? spec["clusterIP"])?.items ?? []).compactMap(\.address)
         if clusterIPs.isEmpty { return nil }
-        (uid, created) = (value.uid, value.created)
+        (uid, created, isDNS) = (value.uid, value.created, labels["k8s-app"] == "kube-dns")
         externalIPs = spec.list("externalIPs").compactMap(\.address)
         ports = spec.list("ports").compactMap { item in
             NamedPort(item).map { Port(port: $0, nodePort: item["nodePort"]?.port) }

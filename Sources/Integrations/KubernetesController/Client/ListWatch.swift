@@ -65,6 +65,14 @@ package struct ListWatch<Object: Sendable & Equatable>: Sendable {
         restart()
     }
 
+    /// Stands in for a list that the server doesn't give. Returns whether that changed anything.
+    mutating func settle(isEmpty: Bool) -> Bool {
+        let removed = isEmpty ? Array(objects.keys) : []
+        for name in removed { _ = set(name, nil) }
+        restart()
+        return !exchange(&hasListed, with: true) || !removed.isEmpty
+    }
+
     mutating func restart() { (listed, next) = ([:], .list(continuing: nil)) }
 
     private mutating func set(_ name: ResourceName, _ object: Object?) -> Bool {

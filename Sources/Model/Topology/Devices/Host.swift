@@ -18,6 +18,8 @@ package struct Host: Sendable, Equatable {
     package var tenants: Set<String> = []
     /// Whether its node was removed from the cluster, so that nothing is sent to it. Set only in the copy that a node forwards by.
     package var isRemoved = false
+    /// The addresses of its interfaces. Set only in the copy that a node forwards by, and only if rules or routes need them.
+    package var otherAddresses: Set<IPAddress> = []
 
     private static let anyTenant = "*"
 

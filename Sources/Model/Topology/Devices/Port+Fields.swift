@@ -151,6 +151,12 @@ extension Port: OwnableObject {
         )
         .only(if: \.isOfRouter).since(4),
         Field(
+            "dnsProxy", dnsProxyList,
+            "Bridge ports: DNS servers that the host queries for the workload, so that `domains` apply; 8 at most",
+            get: \.dnsProxy, set: { $0.dnsProxy = $1 }
+        )
+        .only(if: \.isOfBridge).changed(by: .operators).since(DomainPattern.format),
+        Field(
             "owner", .optional(.name), "Program that manages the object. Kept until set to `none`", get: \.owner,
             set: { $0.owner = $1 }
         )
@@ -254,6 +260,14 @@ extension Port: OwnableObject {
         "has more than 16 networks", "use fewer, larger networks"
     ) { $0.items.count > 16 }
 
+    package static let maxDNSProxies = 8
+
+    static let dnsProxyList = Form<[IPAddress]>.list(
+        .described("the unicast address of a DNS server") { text in
+            IPAddress(text).flatMap { Topology().isHost($0) ? $0 : nil }
+        }
+    ).refusing("has more than \(maxDNSProxies) addresses", "remove some") { $0.items.count > maxDNSProxies }
+
     static let maxAliases = 16
 
     static let labelMap = Form<[String: String]>.dictionary(.name, .line).refusing(
@@ -311,6 +325,9 @@ extension Port: OwnableObject {
         }
         if isOfRouter, !userLabels.isEmpty || guest != nil {
             throw Mistake("router ports don't support labels or guest", "set them on a bridge's port")
+        }
+        if isOfRouter, !dnsProxy.isEmpty {
+            throw Mistake("router ports don't support dnsProxy", "set it on a workload port")
         }
         if isOfBridge, !granted.isEmpty {
             throw Mistake("bridge ports don't support granted", "set it on the router's port")

@@ -2,12 +2,14 @@
 import Fields
 import Wire
 
-/// A static route. Routes are chosen by longest destination prefix, longest source prefix, then lowest weight. Equal
-/// routes share flows by hash.
+/// A static route. Routes are chosen by longest destination prefix, a matching group, longest source prefix, then lowest
+/// weight. Equal routes share flows by hash.
 package struct Route: Sendable, Hashable {
     package var destination: Prefix
     /// Sources that the route is for; `nil` means all.
     package var source: Prefix?
+    /// The port group or security group whose members' packets the route is for; `nil` means all.
+    package var group: String?
     /// Preference, lower first; 0 to 65535.
     package var weight: UInt16
     package var nextHop: NextHop
@@ -37,6 +39,7 @@ extension Route: CustomStringConvertible {
     package var description: String {
         var text = destination.description
         if let source { text += " from \(source)" }
+        if let group { text += " fromGroup \(group)" }
         switch nextHop {
         case .gateway(let gateway, let port): text += " via \(gateway)" + (port.map { " port \($0.name)" } ?? "")
         case .port(let port): text += " port \(port.name)"
@@ -53,6 +56,9 @@ extension Route: Record {
     package static let fields: [Field] = [
         Field("to", \.destination, networkOrDefault, "Destination prefix").required(),
         Field("from", \.source, .optional(.network), "Source prefix").usually("all"),
+        Field(
+            "fromGroup", \.group, .optional(.name), "Port group or security group of the port where the packet entered"
+        ).usually("all").mentioning(.name(kinds: ["port-group", "security-group"])).since(DomainPattern.format),
         Field("via", .optional(.address), "Next-hop address", get: \.gateway),
         Field(
             "port", .optional(.name).showing(schema: .string()),

@@ -55,6 +55,11 @@ extension Topology {
                     name, "from \(source) is in a different address family",
                     remedy: "use IPv4 with IPv4, IPv6 with IPv6")
             }
+            if let group = route.group, !isPortGroup(group, of: router.path.tenant) {
+                found.add(
+                    name, "port group \(group) does not exist",
+                    remedy: "add it to tenant \(router.path.tenant), or specify another")
+            }
             switch route.nextHop {
             case .blackhole, .reject: break
             case .port(let path):

@@ -27,6 +27,10 @@ extension ByteWriter {
         case .addressGroup(let name):
             number(UInt8(3))
             text(name)
+        case .domains:
+            // No networks. The object's later fields replace the rule.
+            number(UInt8(1))
+            list([Prefix]()) { $0.prefix($1) }
         }
     }
 

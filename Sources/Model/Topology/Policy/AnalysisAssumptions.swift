@@ -11,6 +11,8 @@ package struct AnalysisAssumptions: Sendable, Equatable {
     package var hidesClients = false
     /// The addresses of hosts, besides those of their tunnels.
     package var hostAddresses: [String: Set<IPAddress>] = [:]
+    /// By tenant, for a model that lacks the objects which ``Topology/networksClosedToDomains(of:)`` reads.
+    package var closedToDomains: [String: Set<Prefix>] = [:]
 
     /// Whether a port has leases and no configured address. Its guard then accepts any address.
     package func hasOnlyLeases(_ port: Port) -> Bool { leased[port.path]?.count == port.addresses.count }

@@ -33,6 +33,12 @@ extension Condition: Record, CustomStringConvertible {
         both("destination", \.destinations, .set(.addressOrNetwork).nonEmpty, "Destination address"),
         both("sourceGroup", \.sourceGroup, .name, "Address group of the source", addressGroup),
         both("destinationGroup", \.destinationGroup, .name, "Address group of the destination", addressGroup),
+        [
+            Field(
+                "domains", \.domains, .optional(DomainPattern.list),
+                "DNS names that the sender has resolved to the destination; 256 at most. Only in chain rules that accept"
+            ).excludes("destination", "destinationGroup").since(DomainPattern.format)
+        ],
         both("dscp", \.dscp, .number(0...63), "DSCP"),
         [
             Field(

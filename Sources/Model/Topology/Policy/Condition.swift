@@ -52,6 +52,8 @@ package struct Condition: Sendable, Hashable {
     package var sourceGroup: Match<String>?
     /// An address group that holds the destination.
     package var destinationGroup: Match<String>?
+    /// DNS names, for one of which the sender's port has resolved the destination.
+    package var domains: Set<DomainPattern>?
     /// Differentiated services code point, 0 to 63 (RFC 2474).
     package var dscp: Match<UInt8>?
     /// Default: `header` if the condition matches on ports, otherwise `any`.

@@ -20,7 +20,7 @@ extension Topology {
             if !ids.insert(rule.id).inserted {
                 found.add(name, "appears twice", remedy: "give each rule of the chain a unique id")
             }
-            check(rule.condition, name, chain.path.tenant, &found)
+            check(rule.condition, name, chain.path.tenant, allowsDomains: rule.action == .accept, &found)
             if case .jump(let other) = rule.action, self.chain(other, of: chain.path.tenant) == nil {
                 found.add(
                     name, "chain \(other) does not exist",
@@ -64,8 +64,23 @@ extension Topology {
             remedy: "jump to each chain from fewer rules; an operator can override this with selvage apply --force")
     }
 
-    func check(_ condition: Condition, _ name: String, _ tenant: String, _ found: inout [Problem]) {
+    func check(
+        _ condition: Condition, _ name: String, _ tenant: String, allowsDomains: Bool = false, _ found: inout [Problem]
+    ) {
         func problem(_ reason: String, _ remedy: String) { found.add(name, reason, remedy: remedy) }
+        if let domains = condition.domains {
+            if !allowsDomains || condition.isInverted {
+                problem(
+                    "has domains, which can only allow outbound traffic",
+                    "use domains in an out rule of a security group, or in a chain rule that accepts and isn't inverted"
+                )
+            }
+            if domains.count > DomainPattern.perRule {
+                problem(
+                    "has \(domains.count) domains, but the limit is \(DomainPattern.perRule)",
+                    "use wildcards, or several rules")
+            }
+        }
         for group in [condition.inPortGroup, condition.outPortGroup, condition.ingressPortGroup].compactMap(\.?.value)
         where !isPortGroup(group, of: tenant) {
             problem("port group \(group) does not exist", "add it to tenant \(tenant), or specify another")

@@ -36,6 +36,8 @@ package struct SecurityRule: Sendable, Hashable {
         case group(String)
         /// An address group of the tenant.
         case addressGroup(String)
+        /// The addresses that the sender's port has resolved for these DNS names.
+        case domains(Set<DomainPattern>)
     }
 
     /// Names the rule in its list.
@@ -48,6 +50,8 @@ package struct SecurityRule: Sendable, Hashable {
     package var icmp: ICMPMatch?
     package var remote = Remote.anyone
     package var comment: String?
+
+    package var domains: Set<DomainPattern>? { if case .domains(let patterns) = remote { patterns } else { nil } }
 
     /// A rule for everything.
     package init(id: String) { self.id = id }
@@ -105,6 +109,7 @@ extension SecurityRule: CustomStringConvertible {
         case .networks(let networks): words += networks.sorted().map(\.description)
         case .group(let name): words += ["group", name]
         case .addressGroup(let name): words += ["addressGroup", name]
+        case .domains(let patterns): words += ["domains"] + patterns.sorted().map(\.description)
         }
         return words.joined(separator: " ")
     }
@@ -126,6 +131,7 @@ extension SecurityRule {
         case (.networks(let networks), false): condition.destinations = Match(networks)
         case (.addressGroup(let name), true): condition.sourceGroup = Match(name)
         case (.addressGroup(let name), false): condition.destinationGroup = Match(name)
+        case (.domains(let patterns), _): condition.domains = patterns
         // Identify the sender by its ingress port, because its address may have been translated.
         case (.group(let name), true): condition.ingressPortGroup = Match(name)
         case (.group(let name), false): condition.destinationGroup = Match(members(name))
@@ -206,6 +212,10 @@ extension SecurityRule: Record {
                 get: { if case .addressGroup(let name) = $0.remote { name } else { "" } },
                 set: { $0.remote = .addressGroup($1) }
             ).excludes("network", "group").mentioning(.name(kinds: ["address-group"])).aliased(remote + "Group"),
+            Field(
+                "domains", DomainPattern.list, "In `out` rules: DNS names, instead of `network`; 256 at most",
+                get: { $0.domains ?? [] }, set: { $0.remote = .domains($1) }
+            ).excludes("network", "group", "addressGroup").since(DomainPattern.format),
         ]
     }
 

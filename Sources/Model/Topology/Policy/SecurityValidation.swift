@@ -42,7 +42,7 @@ extension Topology {
                 if case .group = rule.remote {
                     (condition.ingressPortGroup, condition.destinationGroup) = (nil, nil)
                 }
-                check(condition, name, tenant, &found)
+                check(condition, name, tenant, allowsDomains: word == "out", &found)
             }
         }
     }

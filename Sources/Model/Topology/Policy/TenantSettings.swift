@@ -49,6 +49,8 @@ package struct TenantSettings: Sendable, Equatable {
     /// Idle timeouts of connections.
     package enum Lifetime: String, Sendable, CaseIterable {
         case tcpOpening, tcpEstablished, tcpClosing, tcpClosed, unanswered, udp, icmp, other
+        /// How long an address matches `domains` beyond its TTL.
+        case domains
     }
 
     package var name: String
@@ -64,8 +66,11 @@ package struct TenantSettings: Sendable, Equatable {
 
     package init(name: String) { self.name = name }
 
-    /// The oldest command format that knows all of ``limits``; 0 if every format does.
-    var limitsFormat: UInt8 { limits.keys.contains { $0.standard != nil } ? TenantDefaults.kind.since : 0 }
+    /// The oldest command format that knows all of ``limits`` and ``lifetimes``; 0 if every format does.
+    var limitsFormat: UInt8 {
+        if lifetimes[.domains] != nil { return DomainPattern.format }
+        return limits.keys.contains { $0.standard != nil } ? TenantDefaults.kind.since : 0
+    }
 }
 
 extension Topology {
@@ -97,7 +102,7 @@ extension TenantSettings: OperatorObject {
         Field(
             "lifetimes", \.lifetimes,
             .dictionary(.choice, .seconds(1...longestLifetime), known: Lifetime.allCases.map(\.rawValue)),
-            "Idle timeouts of connections, in seconds"
+            "Idle timeouts of connections and resolved names, in seconds"
         )
         .always(in: .api).planned { $0.lines("lifetimes", unit: " s") },
     ]

@@ -43,10 +43,14 @@ extension Topology {
 }
 
 extension Condition {
-    /// One for the rule, and one for each network that it lists.
-    fileprivate var entries: Int { 1 + (sources?.value.count ?? 0) + (destinations?.value.count ?? 0) }
+    /// One for the rule, and one for each network or domain that it lists.
+    fileprivate var entries: Int {
+        1 + (sources?.value.count ?? 0) + (destinations?.value.count ?? 0) + (domains?.count ?? 0)
+    }
 }
 
 extension SecurityRule {
-    fileprivate var entries: Int { if case .networks(let networks) = remote { 1 + networks.count } else { 1 } }
+    fileprivate var entries: Int {
+        if case .networks(let networks) = remote { 1 + networks.count } else { 1 + (domains?.count ?? 0) }
+    }
 }

@@ -17,7 +17,9 @@ extension GetCommand {
                 (route: RouteAnswer) in
                 [
                     [
-                        route.router, route.to, route.from ?? "", route.via.joined(separator: ", "), route.port ?? "",
+                        route.router, route.to,
+                        [route.fromGroup.map { "group \($0)" }, route.from].compactMap(\.self).joined(separator: ", "),
+                        route.via.joined(separator: ", "), route.port ?? "",
                         route.origin, route.weight?.description ?? "",
                     ]
                 ]

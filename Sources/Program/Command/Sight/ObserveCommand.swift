@@ -19,7 +19,7 @@ struct ObserveCommand: ReportingCommand {
     @OptionGroup var output: OutputOptions
     @Argument(
         help: """
-            Filter terms: tenants, devices, ports, Kubernetes resources, addresses, networks, protocols, port numbers \
+            Filter terms: tenants, devices, ports, Kubernetes resources, DNS names, addresses, networks, protocols, port numbers \
             or hosts.
             """)
     var filter: [String] = []
@@ -101,14 +101,17 @@ struct ObserveCommand: ReportingCommand {
 
     private static func cells(_ item: Sighting) -> [String] {
         let what = item.what
-        let cause: String? = what.policies?.joined(separator: ", ") ?? what.rule ?? what.reason
+        let policies = what.policies?.map { policy in what.policyRules?[policy].map { "\(policy) rule \($0)" } ?? policy
+        }
+        let cause: String? = policies?.joined(separator: ", ") ?? what.rule ?? what.reason
+        let service = what.query.map { "dns \($0)" } ?? words(what.protocol, what.port?.description)
         func words(_ parts: String?...) -> String { parts.compactMap(\.self).joined(separator: " ") }
         return [
             String(rfc3339(Int64(item.last / 1000)).dropFirst(11)), words(what.sender, what.source),
             words(
                 what.to == what.from && what.reason != nil ? nil : what.receiver,
-                what.vipOrigin.map { "via \($0)" } ?? what.destination),
-            what.isSummary ? "flood (aggregated)" : words(what.protocol, what.port?.description),
+                what.vipOrigin.map { "via \($0)" } ?? what.destination, what.domain.map { "(\($0))" }),
+            what.isSummary ? "flood (aggregated)" : service,
             "x \(item.amount.packets)", what.host ?? "", what.verdict, cause ?? "",
         ]
     }

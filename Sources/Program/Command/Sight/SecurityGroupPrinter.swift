@@ -58,6 +58,7 @@ struct SecurityGroupPrinter {
         case .networks(let networks): networks.sorted().map { "\($0)" }.joined(separator: ", ")
         case .group(let name): "group \(name)"
         case .addressGroup(let name): "address group \(name)"
+        case .domains(let patterns): patterns.sorted().map(\.description).joined(separator: ", ")
         }
     }
 }

@@ -38,6 +38,8 @@ final class TopologyApplier: NodeService {
     private let standingIn = Mutex<[DevicePath: String]>([:])
     /// The leases, the cluster format and the removed hosts that the topology in force was derived with.
     private let inputs = Mutex<(leases: [PortPath: [IPAddress]], format: UInt8, removed: Set<String>)>(([:], 0, []))
+    /// The ``wantedHostAddresses`` that it was derived with.
+    private let hostAddresses = Mutex<[String: Set<IPAddress>]>([:])
     /// When the replica last got a new topology, monotonic nanoseconds.
     let lastChange = Atomic<UInt64>(0)
 
@@ -78,6 +80,7 @@ final class TopologyApplier: NodeService {
             Controller("format", on: [.clusterChanged], every: .seconds(1), thread: thread) { [self] _ in
                 let (leases, format, removed) = inputs.withLock { $0 }
                 if (format, removed) != replica.withState({ ($0.format, $0.removedHosts) })
+                    || wantedHostAddresses != hostAddresses.withLock({ $0 })
                     || leases.contains(where: { agent.leases(at: $0) != $1 })
                 {
                     runtime.fire(.localTopologyChanged)
@@ -104,6 +107,7 @@ final class TopologyApplier: NodeService {
             agent.captures.addingMirrors(to: derive(topology)).withMonitorPorts(
                 from: standingIn.withLock { $0 }, on: agent.host))
         Log.datapath.debug("topology applied", metadata: ["revision": "\(topology.revision)"])
+        if wantedHostAddresses != hostAddresses.withLock({ $0 }) { runtime.fire(.localTopologyChanged) }
         if agent.topology.pools != pools { runtime.fire(.membersChanged) }
         if topology.vips.published != published { runtime.fire(.publishedVIPsChanged) }
         if agent.topology.zones != zones || agent.topology.hosts != hosts { runtime.fire(.tunnelsChanged) }
@@ -114,6 +118,11 @@ final class TopologyApplier: NodeService {
             return ready
         }
         for waiter in ready { waiter.continuation.resume(returning: true) }
+    }
+
+    /// Empty unless rules or routes need them, because each change recompiles the whole topology.
+    private var wantedHostAddresses: [String: Set<IPAddress>] {
+        agent.needsHostAddresses ? agent.hostAddresses.withLock { $0 } : [:]
     }
 
     /// The topology that this host forwards by.
@@ -130,6 +139,9 @@ final class TopologyApplier: NodeService {
             topology = topology.withEntryAddresses(on: agent.host, leases: leases)
         }
         for host in removed { topology.hosts[host]?.isRemoved = true }
+        let addresses = wantedHostAddresses
+        for (host, own) in addresses { topology.hosts[host]?.otherAddresses = own }
+        hostAddresses.withLock { $0 = addresses }
         inputs.withLock { [read] in $0 = (read, format, removed) }
         return topology
     }

@@ -80,6 +80,11 @@ extension Alarm {
             case .affinities: ("new clients get no affinity", "shorten the pool's `persistence`")
             case .groups: ("joins are ignored", "join fewer groups, or turn the bridge's multicast snooping off")
             case .routes: ("further routes are ignored", "have the BGP peer announce fewer routes, or a default route")
+            case .names:
+                (
+                    "lookups of further addresses fail",
+                    "shorten the tenant's `timeouts.domains`, or narrow its wildcards"
+                )
             case .healths: ("further members count as healthy", "split the pool")
             case .flows:
                 ("further packets are forwarded slowly, one by one", "\(flood), or raise the tenant's quota `flows`")

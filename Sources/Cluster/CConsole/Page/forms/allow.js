@@ -6,7 +6,7 @@ import { live } from "../core/live.js";
 import { isOverridable } from "../core/released.js";
 import { address, go, route } from "../core/route.js";
 import { mayWrite, ownTenant } from "../core/session.js";
-import { tenantOf } from "../core/words.js";
+import { lastPart, tenantOf } from "../core/words.js";
 import { journeyOf } from "../map/journey.js";
 import { callout, facts, hint, loaded } from "../parts/basics.js";
 import { button } from "../parts/controls.js";
@@ -14,7 +14,7 @@ import { isOutside, liveTrace, probeOf } from "../parts/probe.js";
 import { openDialog } from "./dialog.js";
 import { Inputs, splitList } from "./inputs.js";
 import { review } from "./review.js";
-import { remote } from "./rule.js";
+import { domainsWarning, remote } from "./rule.js";
 
 const TITLE = "Allow this traffic";
 
@@ -23,13 +23,23 @@ const TITLE = "Allow this traffic";
  * @param {Denial} denial
  * @returns {import("./review.js").Proposal}
  */
-function groupRule(inputs, { list, objects, protocol, port, icmpType }) {
-    const [end, label] = list === "in" ? ["source", "Source"] : ["destination", "Destination"];
+function groupRule(inputs, { list, objects, protocol, port, icmpType, isQuery }) {
+    const [end, label] = list === "in"
+        ? ["source", "Source: addresses, networks or a group"]
+        : ["destination", "Destination: addresses, networks, DNS names or a group"];
+    const groups = live("security-groups", { tenant: tenantOf(objects[0]), stale: true, limit: 5000 }).value?.items;
+    const peer = remote(inputs.get(end), groups?.map(({ name }) => lastPart(name)));
+    const hasDomains = groups?.some(({ name, out }) => objects.includes(name) && out?.some(({ match }) => match?.domains));
     const fields = [
         inputs.choice("group", `Add an ${list}bound rule to the group`, objects),
-        inputs.text(end, `${label}: addresses, networks or a group`, { placeholder: "anyone" }),
+        inputs.text(end, label, { placeholder: "anyone" }),
+        // A query doesn't say which service the workload wants.
+        isQuery && inputs.text("port", "TCP ports", { required: true }),
+        "domains" in peer && groups && !hasDomains && domainsWarning(),
     ];
-    const rule = { id: inputs.get("id") || undefined, protocol, port, icmp: icmpType, ...remote(inputs.get(end)) };
+    const service = isQuery ? { protocol: "tcp", port: splitList(inputs.get("port")) } : { protocol, port, icmp: icmpType };
+    const rule = { id: inputs.get("id") || undefined, ...service, ...peer };
+    if (isQuery && !inputs.get("port")) return { fields, edits: [] };
     return {
         fields,
         edits: [{ action: "add", kind: "security-group", name: inputs.get("group"), list, items: [rule] }],
@@ -46,15 +56,16 @@ function chainRule(inputs, { list, objects: [name], rule: before, protocol, port
     const [source, destination] = [inputs.get("source"), inputs.get("destination")].map((text) =>
         text ? splitList(text) : undefined
     );
+    const isNamed = "domains" in remote(inputs.get("destination"));
     const fields = [
         inputs.text("source", "Source: addresses or networks", { placeholder: "anyone" }),
-        inputs.text("destination", "Destination: addresses or networks", { placeholder: "anyone" }),
+        inputs.text("destination", "Destination: addresses, networks or DNS names", { placeholder: "anyone" }),
     ];
     const rule = {
         id: inputs.get("id") || undefined,
         protocol,
         source,
-        destination,
+        [isNamed ? "domains" : "destination"]: destination,
         destinationPort: port,
         icmp: icmpType,
         // A stateful firewall accepts replies only if the request matched a rule with a state.
@@ -88,16 +99,16 @@ function addressWarning(inputs, denial) {
  * @param {Probe} probe
  */
 function allowForm(denial, probe) {
-    const { list, objects, rule, protocol, source, destination, port } = denial;
-    const inputs = new Inputs({ source, destination });
+    const { list, objects, rule, protocol, source, destination, port, domain, isQuery } = denial;
+    const inputs = new Inputs({ source, destination: domain ?? destination, port: "443" });
     const groups = `the ${list === "in" ? "receiver" : "sender"}'s security groups`;
     const packet = facts({
         "Dropped by": list === "rules" ? `chain ${objects[0]}, rule ${rule}` : groups,
         "Seen as": h(
             "div",
             {},
-            h("strong", {}, `${protocol} ${port ?? "echo request"}`),
-            h("p", {}, `${source} → ${destination}`),
+            h("strong", {}, isQuery ? `DNS query for ${domain}` : `${protocol} ${port ?? "echo request"}`),
+            h("p", {}, `${source} → ${destination}${domain && !isQuery ? ` (${domain})` : ""}`),
         ),
     });
     return () => {

@@ -14,11 +14,21 @@ const PROTOCOLS = [["tcp", "TCP"], ["udp", "UDP"], ["icmp", "ICMP"], ["icmpv6", 
 
 /**
  * The other end of a rule.
- * @param {string} text addresses and networks, a security group, or nothing for anyone
+ * @param {string} text addresses and networks, DNS names, a security group, or nothing for anyone
+ * @param {string[]} [groups] the tenant's security groups, whose names may have dots too
  */
-export function remote(text) {
+export function remote(text, groups = []) {
     if (!text) return {};
-    return /^\d+\.|:/.test(text) ? { network: splitList(text) } : { group: text };
+    if (/^[\d.]+([/,\s]|$)|:/.test(text) && !groups.includes(text)) return { network: splitList(text) };
+    return /[.*]/.test(text) && !groups.includes(text) ? { domains: splitList(text) } : { group: text };
+}
+
+/** A group's first `domains` also restrict its members' DNS queries. */
+export function domainsWarning() {
+    return callout(
+        "warn",
+        "Once their groups allow DNS names, workloads can resolve only those names, unless a rule allows any address.",
+    );
 }
 
 /**
@@ -30,6 +40,8 @@ function ruleForm(inputs, groups) {
     const name = typed.includes("/") || !chosenTenant() ? typed : `${chosenTenant()}/${typed}`;
     const names = groups?.map((group) => group.name) ?? [];
     const group = groups?.find((group) => group.name === name);
+    const peers = names.filter((other) => tenantOf(other) === tenantOf(name)).map(lastPart);
+    const end = remote(inputs.get("remote"), peers);
     const hasPorts = ["tcp", "udp"].includes(protocol);
     const fields = [
         inputs.text("group", "Security group", { required: true, placeholder: "tenant/name, existing or new" }, names),
@@ -44,10 +56,13 @@ function ruleForm(inputs, groups) {
         ),
         inputs.text(
             "remote",
-            `${list === "in" ? "Source" : "Destination"}: addresses, networks or a group`,
+            list === "in"
+                ? "Source: addresses, networks or a group"
+                : "Destination: addresses, networks, DNS names or a group",
             { placeholder: "anyone" },
-            names.filter((other) => tenantOf(other) === tenantOf(name)).map(lastPart),
+            peers,
         ),
+        "domains" in end && !group?.out?.some(({ match }) => match?.domains) && domainsWarning(),
         inputs.text("id", "Rule name", { placeholder: "optional" }),
         inputs.text("description", "Description", { placeholder: "optional" }),
     ];
@@ -56,7 +71,7 @@ function ruleForm(inputs, groups) {
         id: inputs.get("id") || undefined,
         protocol: protocol || undefined,
         port: hasPorts ? splitList(port) : undefined,
-        ...remote(inputs.get("remote")),
+        ...end,
         description: inputs.get("description") || undefined,
     };
     /** @type {Edit[]} */

@@ -3,14 +3,15 @@
 import { live } from "../core/live.js";
 import { tenantOf } from "../core/words.js";
 
-export const SERVICE = String.raw`\s*(?:ping|icmp|(tcp|udp|TCP|UDP)?\s*(\d{1,5}))\s*`;
+export const SERVICE = String.raw`\s*(?:ping|icmp|(tcp|udp|TCP|UDP)?\s*(\d{1,5})|dns\s+(\S+))\s*`;
 
 /**
  * In the syntax of `selvage trace`.
  * @param {Probe} probe
  */
 export function packetText({ to = "", service = "", source }) {
-    const [, protocol = "tcp", port] = new RegExp(SERVICE).exec(service) ?? [];
+    const [, protocol = "tcp", port, name] = new RegExp(SERVICE).exec(service) ?? [];
+    if (name) return `dns ${name} to ${to}${source ? ` from ${source}` : ""}`;
     const target = port ? `${protocol.toLowerCase()} to ${/:.*:/.test(to) ? `[${to}]` : to}:${port}` : `icmp to ${to}`;
     return source ? `${target} from ${source}` : target;
 }
@@ -30,8 +31,10 @@ export function isOutside(port) {
  * @param {Packets} packets
  * @returns {Probe | undefined}
  */
-export function probeOf({ host, from, source, destination, vipOrigin, protocol = "", port }) {
-    const service = protocol.startsWith("icmp")
+export function probeOf({ host, from, source, destination, vipOrigin, protocol = "", port, query }) {
+    const service = query
+        ? `dns ${query}`
+        : protocol.startsWith("icmp")
         ? "ping"
         : ["tcp", "udp"].includes(protocol) && port && `${protocol} ${port}`;
     // A connection to a published port is listed without a destination.
@@ -39,4 +42,12 @@ export function probeOf({ host, from, source, destination, vipOrigin, protocol =
         ? !destination && (vipOrigin ? `${tenantOf(from ?? "")}/${vipOrigin}` : host)
         : destination;
     return from && to && service ? { from, to, service, source } : undefined;
+}
+
+/**
+ * The Kubernetes policies that decided about observed packets, if any did.
+ * @param {Packets} packets
+ */
+export function policiesOf({ policies, policyRules }) {
+    return policies?.map((policy) => policyRules?.[policy] ? `${policy} rule ${policyRules[policy]}` : policy).join(", ");
 }

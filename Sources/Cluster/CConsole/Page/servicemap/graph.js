@@ -23,6 +23,7 @@ const CAPTIONS = {
     workload: (name) => [name.split("/")[1], `namespace ${name.split("/")[0]}`],
     clients: () => ["Outside", "clients"],
     outside: () => ["Outside", "servers"],
+    domain: (name) => [name, "DNS name"],
     hosts: () => ["Hosts", "attachments"],
     blocked: () => ["Blocked", "at the sender"],
 };

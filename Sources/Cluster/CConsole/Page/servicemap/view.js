@@ -10,7 +10,7 @@ import { suggestButton } from "../forms/suggest.js";
 import { command, hint, loaded, section, silence, small, state, table } from "../parts/basics.js";
 import { field, form } from "../parts/controls.js";
 import { objectLink, ruleLink } from "../parts/links.js";
-import { probeOf } from "../parts/probe.js";
+import { policiesOf, probeOf } from "../parts/probe.js";
 import { busiest, caption, edgesOf, parts, rowOf, servicesOf } from "./graph.js";
 import { HEADER, layOut, ROW, WIDTH } from "./layout.js";
 
@@ -91,7 +91,7 @@ function edgeRow({ from, to, service, sample: { what, last, amount } }) {
         [number(amount.packets), small(`until ${time(last)}`)],
         [
             h("div.verdict", {}, state(what.verdict), trace, allowObserved(what)),
-            small(what.policies?.join(", ") ?? (what.rule ? ruleLink(what.rule) : what.reason)),
+            small(policiesOf(what) ?? (what.rule ? ruleLink(what.rule) : what.reason)),
         ],
     ];
 }

@@ -20,8 +20,8 @@ const MOST_RULES = 5;
  * @param {Rule} rule
  * @param {"in" | "out"} list
  */
-function ruleText({ match: { protocol, port, icmp, network, group, addressGroup } = {} }, list) {
-    const remote = network?.join(", ") ?? (group && `group ${group}`) ??
+function ruleText({ match: { protocol, port, icmp, network, group, addressGroup, domains } = {} }, list) {
+    const remote = (network ?? domains)?.join(", ") ?? (group && `group ${group}`) ??
         (addressGroup && `address group ${addressGroup}`);
     const service = [protocol ?? "everything", port?.join(", "), icmp && `type ${icmp}`].filter(Boolean).join(" ");
     return `${service} ${list === "in" ? "from" : "to"} ${remote ?? "anyone"}`;

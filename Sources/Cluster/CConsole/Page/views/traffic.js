@@ -12,7 +12,7 @@ import { captureButton } from "../parts/capture.js";
 import { button, field, form, tabs } from "../parts/controls.js";
 import { objectLink, ruleLink } from "../parts/links.js";
 import { portField } from "../parts/ports.js";
-import { isOutside, probeOf } from "../parts/probe.js";
+import { isOutside, policiesOf, probeOf } from "../parts/probe.js";
 
 const MOST_ROWS = 100;
 const NOTHING = "No traffic in the last five minutes. Packets appear here when a workload sends them.";
@@ -45,12 +45,15 @@ function row({ what, first, last, amount }) {
     return [
         [time(first), last - first >= 1000 && small(`until ${time(last)}`)],
         end(what.from, what.fromOrigin, what.source),
-        end(what.to, what.toOrigin, what.vipOrigin ? `via ${what.vipOrigin}` : what.destination),
-        what.isSummary ? "various" : [what.protocol, what.port].join(" "),
+        [
+            end(what.to, what.toOrigin, what.vipOrigin ? `via ${what.vipOrigin}` : what.destination),
+            what.domain && small(what.domain),
+        ],
+        what.isSummary ? "various" : what.query ? `dns ${what.query}` : [what.protocol, what.port].join(" "),
         number(amount.packets),
         [
             h("div.verdict", {}, state(what.verdict), traceLink(what), allowObserved(what)),
-            small(what.policies?.join(", ") ?? (what.rule ? ruleLink(what.rule) : what.reason)),
+            small(policiesOf(what) ?? (what.rule ? ruleLink(what.rule) : what.reason)),
         ],
     ];
 }

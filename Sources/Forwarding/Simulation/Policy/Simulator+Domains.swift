@@ -1,0 +1,71 @@
+// SPDX-License-Identifier: Apache-2.0
+import Fabric
+import FlowTables
+import Topology
+import Wire
+
+/// The condition `domains`: the sender's port has resolved the destination for a matching name.
+extension Simulator {
+    /// Only new connections need the name, so that its expiry ends no connection. The condition therefore tracks connections.
+    @inline(never)
+    mutating func wasResolved(_ extra: ChainExtra, _ chain: ChainView, _ place: FilterContext) -> Bool {
+        guard key.etherType == EtherType.ipv4 || key.etherType == EtherType.ipv6, current.ingressPort >= 0,
+            let domains = chain.domains?.takeUnretainedValue(), case let sender = portRecords[Int(current.ingressPort)],
+            sender.tenant == domains.tenant, !sender.isRouter
+        else { return false }
+        let kind = current.isInEgressChain ? current.requestClass : connectionClass(place)
+        guard kind == .new || kind == .established else { return false }
+        verdict.mask.includeDestination(prefix: 128)
+        depend(on: .ownNetworks(of: sender.tenant))
+        depend(on: .tunnelEnds)
+        let address = original.ipDestination
+        if fabric.isOnLink(address, sender.record) || fabric.isClosedToDomains(address, of: sender.tenant)
+            || key.ipDestination != address && fabric.isClosedToDomains(key.ipDestination, of: sender.tenant)
+        {
+            if isTracing, !senderNames.isEmpty {
+                noteOnce("domains never match \(address): it belongs to the tenant or a host, or is a special address")
+            }
+            return false
+        }
+        if kind == .established { return true }
+        if let choices { return choices.pick(among: 2) == 1 }
+        let port = fabric.trackingID(of: PortIndex(current.ingressPort))
+        let tag = Tag.names(of: .address(address), at: port)
+        if verdict.namesTag == nil { depend(on: tag) }
+        verdict.namesTag = tag
+        let (names, patterns) = (senderNames, domains.patterns[Int(extra.reference)])
+        current.ruleSteps &+= Self.stepsPerName * names.count
+        if isTracing, names.isEmpty {
+            noteOnce(
+                state.hasNames(at: port)
+                    ? "the port hasn't resolved \(address) for any name, so no domains match"
+                    : "the port has resolved no names, so no domains match; it must use its bridge's DNS server (Docker needs --dns)"
+            )
+        }
+        return names.contains(where: patterns.matches)
+    }
+
+    /// The work of matching one name, in the unit of ``SimulationLimits/ruleSteps``.
+    private static let stepsPerName = 16
+
+    /// The names for which the ingress port has resolved the packet's destination.
+    var senderNames: [String] {
+        mutating get {
+            guard current.ingressPort >= 0, original.etherType == EtherType.ipv4 || original.etherType == EtherType.ipv6
+            else { return [] }
+            let port = fabric.trackingID(of: PortIndex(current.ingressPort))
+            return state.names(of: .address(original.ipDestination), at: port)
+        }
+    }
+
+    /// Adds a trace line with ``senderNames``, if there are any.
+    @inline(never)
+    mutating func noteSenderNames() {
+        let names = senderNames.sorted().prefix(ResolvedName.namesPerAnswer)
+        if !names.isEmpty { noteOnce("\(original.ipDestination) was resolved for \(names.joined(separator: ", "))") }
+    }
+
+    private mutating func noteOnce(_ text: String) {
+        if !verdict.trace.contains(where: { $0.text == text }) { note("dns", Int(current.ingressPort), text) }
+    }
+}
