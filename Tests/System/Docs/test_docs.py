@@ -142,6 +142,12 @@ def test_tutorial(page, shell, work):
     follow(page, shell, work)
 
 
+@mark.needs("root", "curl", "dig", "dnsmasq")
+def test_egress_guide(shell, work):
+    (work / "cluster-examples").symlink_to(ROOT / "cluster-examples")
+    follow(ROOT / "docs/how-to/egress.md", shell, work)
+
+
 @mark.needs("root", "make")
 def test_readme(shell, work):
     """In a checkout that has been built, and without `selvage` in the PATH."""
