@@ -26,7 +26,7 @@ SUPPORT = {
     "System/Kernel": "complete-kernel lib.sh uml",
     "System/Kubernetes": "conformance.py e2e.py e2e-stand-in guide.py kubeadm.py "
                          "api.py balancers.py boot chart.py configure InCluster/conftest.py expectations.py generator.py images.py isolate networks.py "
-                         "oracle.py probes.py programs random_policies.py mock_*.py outside.py testbed.py workloads.py",
+                         "cluster_policies.py oracle.py probes.py programs random_policies.py mock_*.py outside.py testbed.py workloads.py",
     "System/Lab": "boundary.py crossings.py echo.py eventually.sh forge.py frames.py hosts.py lib.sh pairs.sh "
                   "prying.py talkers.py together.py tracking.py verdicts.sh",
     "System/Mishaps": "eavesdropper.py kinds.py lab.py layout.py observers.py rules.py run.py schedule.py talker.py "

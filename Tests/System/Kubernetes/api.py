@@ -11,18 +11,22 @@ from cluster import Refused
 
 SERVER_ADDRESS = os.environ.get("CONTROL_PLANE", "192.0.2.1")
 SERVER = f"{SERVER_ADDRESS}:6443"
+CNP, CNP_GROUP, CNP_VERSION = "clusternetworkpolicies", "policy.networking.k8s.io", "v1alpha2"
+CRDS = "customresourcedefinitions"
 GROUPS = {
-    "apps": ["daemonsets", "deployments", "replicasets"],
-    "batch": ["jobs"],
-    "discovery.k8s.io": ["endpointslices"],
-    "networking.k8s.io": ["networkpolicies"],
-    "rbac.authorization.k8s.io": ["clusterroles", "clusterrolebindings"],
+    "apiextensions.k8s.io/v1": [CRDS],
+    "apps/v1": ["daemonsets", "deployments", "replicasets"],
+    "batch/v1": ["jobs"],
+    "discovery.k8s.io/v1": ["endpointslices"],
+    "networking.k8s.io/v1": ["networkpolicies"],
+    f"{CNP_GROUP}/{CNP_VERSION}": [CNP],
+    "rbac.authorization.k8s.io/v1": ["clusterroles", "clusterrolebindings"],
 }
-CLUSTER_SCOPED = {"nodes", "namespaces", "clusterroles", "clusterrolebindings"}
+CLUSTER_SCOPED = {"nodes", "namespaces", "clusterroles", "clusterrolebindings", CNP, CRDS}
 
 
 def path(resource, namespace, name=""):
-    root = next((f"/apis/{group}/v1" for group, resources in GROUPS.items() if resource in resources), "/api/v1")
+    root = next((f"/apis/{group}" for group, resources in GROUPS.items() if resource in resources), "/api/v1")
     scope = f"/namespaces/{namespace}" if namespace and resource not in CLUSTER_SCOPED else ""
     return f"{root}{scope}/{resource}/{name}".rstrip("/")
 

@@ -38,8 +38,8 @@ def expect_open(what, connections, server):
     check(what)
 
 
-def resolves(client, name, family, address, protocol, server=DNS):
-    labels = b"".join(bytes([len(label)]) + label.encode() for label in f"{name}.default.svc.cluster.local.".split("."))
+def resolves(client, name, family, address, protocol, server=DNS, zone="default.svc.cluster.local"):
+    labels = b"".join(bytes([len(label)]) + label.encode() for label in f"{name}.{zone}.".split("."))
     query = struct.pack("!6H", 1, 0x100, 1, 0, 0, 0) + labels + struct.pack("!HH", {4: 1, 6: 28}[family], 1)
     with client.connect(server, 53, protocol, seconds=3) as connection:
         connection.send(struct.pack("!H", len(query)) + query if protocol == "TCP" else query)

@@ -1,9 +1,10 @@
-"""Random NetworkPolicies and labels. There are few keys, values and ports, so that rules often match and often just miss."""
+"""Random policies and labels. There are few keys, values and ports, so that rules often match and often just miss."""
 import ipaddress
 import random
 
 POD_LABELS = {"app": ["web", "db"], "example.com/tier": ["front", "back", ""]}
 NAMESPACE_LABELS = {"team": ["x", "y"], "app": ["web", "db"]}
+NODE_LABELS = {"kubernetes.io/hostname": ["n1", "n2"]}
 
 
 class Generator(random.Random):
@@ -64,3 +65,39 @@ class Generator(random.Random):
 
     def policies(self):
         return self.some(self.policy, range(3, 8))
+
+    def pod_set(self):
+        """The subject of a ClusterNetworkPolicy, or a peer."""
+        namespaces = self.selector(NAMESPACE_LABELS | {"kubernetes.io/metadata.name": self.namespaces})
+        pods = {"namespaceSelector": self.choice([{}, namespaces]), "podSelector": self.selector(POD_LABELS)}
+        # Wide sets make rules overlap, so that their order matters.
+        return self.choice([{"namespaces": namespaces}, {"pods": pods}, {"pods": pods}, {"namespaces": {}}])
+
+    def destination(self):
+        networks = self.some(lambda: self.block()["cidr"], [1, 2, 3])
+        return self.choice([self.pod_set(), self.pod_set(), {"networks": sorted(set(networks))}, {"nodes": self.selector(NODE_LABELS)}])
+
+    def protocol(self, may_be_named):
+        if may_be_named and self.random() < 0.3:
+            return {"destinationNamedPort": self.choice(["web-tcp", "web-udp", "absent"])}
+        first = self.randint(79, 82)
+        port = self.choice([{"number": self.randint(80, 82)}, {"range": {"start": first, "end": self.choice([first + 1, 65535])}}])
+        return {self.choice(["tcp", "tcp", "udp", "udp", "sctp"]): {"destinationPort": port}}
+
+    def cluster_rule(self, key, make_peer):
+        peers = self.some(make_peer, [1, 1, 2, 3])
+        # The API refuses named ports beside peers that aren't pods.
+        are_pods = all(peer.keys() <= {"namespaces", "pods"} for peer in peers)
+        protocols = self.some(lambda: self.protocol(are_pods), [1, 2, 3])
+        return ({"action": self.choice(["Accept", "Deny", "Deny", "Pass"]), key: peers} | self.optional(0.7, {"protocols": protocols})
+                | self.optional(0.5, {"name": self.choice(["first", "second", "not a label"])}))
+
+    def cluster_policy(self):
+        rules = {"ingress": self.some(lambda: self.cluster_rule("from", self.pod_set), range(1, 5)),
+                 "egress": self.some(lambda: self.cluster_rule("to", self.destination), range(1, 5))}
+        return {"tier": self.choice(["Admin", "Baseline"]), "priority": self.choice([0, 9, 9, 10, 1000]),
+                "subject": self.pod_set()} | self.optional(0.75, rules)
+
+    def cluster_policies(self):
+        """By name. The order of the names, which breaks ties, isn't that of creation."""
+        return {f"random-{number}": self.cluster_policy() for number in self.sample(range(8), self.randint(3, 7))}

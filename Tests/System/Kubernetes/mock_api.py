@@ -10,12 +10,12 @@ import uuid
 from pathlib import Path
 from urllib.parse import parse_qsl, urlsplit
 
-from api import CLUSTER_SCOPED
+from api import CLUSTER_SCOPED, CNP, CNP_GROUP, CRDS
 from testbed import run
 
 PORT = 6443
-# Faults of a resource: each request fails; a list's second page fails, has expired, or breaks off.
-DOWN, FAILED_PAGE, EXPIRED_PAGE, CUT_PAGE = "down", "a failed page", "an expired page", "a truncated page"
+# Faults of a resource: each request fails, or is forbidden; a list's second page fails, has expired, or breaks off.
+DOWN, FORBIDDEN, FAILED_PAGE, EXPIRED_PAGE, CUT_PAGE = "down", "forbidden", "a failed page", "an expired page", "a truncated page"
 
 
 class MockAPI(http.server.ThreadingHTTPServer):
@@ -126,7 +126,17 @@ class Handler(http.server.BaseHTTPRequestHandler):
     def refusal(self, resource):
         if self.headers["Authorization"] != f"Bearer {self.server.token}":
             return 401
-        return 503 if self.server.faults.get(resource) == DOWN else None
+        if self.path.startswith(f"/apis/{CNP_GROUP}") and not self.is_served():
+            return 404
+        return {DOWN: 503, FORBIDDEN: 403}.get(self.server.faults.get(resource))
+
+    def versions(self):
+        """The versions of ClusterNetworkPolicy, which is the only custom resource."""
+        return [version["name"] for crd in list(self.server.objects[CRDS].values()) for version in crd["spec"]["versions"]]
+
+    def is_served(self):
+        asked = urlsplit(self.path).path.split("/")[3:4]
+        return asked[0] in self.versions() if asked else bool(self.versions())
 
     def do_GET(self):
         url = urlsplit(self.path)
@@ -134,6 +144,10 @@ class Handler(http.server.BaseHTTPRequestHandler):
         if status := self.refusal(resource):
             self.server.failures[resource] += 1
             self.reply(status)
+        elif resource == CNP_GROUP:
+            self.reply(200, {"versions": [{"version": version} for version in self.versions()]})
+        elif resource in self.versions():
+            self.reply(200, {"resources": [{"name": CNP}]})
         elif "watch" in query:
             self.watch(resource, int(query["resourceVersion"]), time.monotonic() + int(query["timeoutSeconds"]))
         else:

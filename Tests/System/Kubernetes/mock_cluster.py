@@ -5,6 +5,8 @@ import json
 import resource
 
 import hosts
+from api import CNP, CRDS
+from cluster_policies import CRD
 from harness.lan import FAR, ROUTER, host_address
 from harness.waiting import wait_until
 from mock_api import MockAPI
@@ -31,7 +33,8 @@ class MockCluster(contextlib.ExitStack):
                       for n, host in enumerate(lan.hosts, 1)]
         self.callback(self.api.shutdown)
         for node in self.nodes:
-            self.create("nodes", node.name, status={"addresses": [{"type": "InternalIP", "address": one} for one in node.addresses.values()]})
+            self.create("nodes", node.name, labels={"kubernetes.io/hostname": node.name},
+                        status={"addresses": [{"type": "InternalIP", "address": one} for one in node.addresses.values()]})
         self.apply()
 
     def apply(self, retired=False, **limits):
@@ -111,6 +114,12 @@ class MockCluster(contextlib.ExitStack):
         """Creates or replaces the policy with a pod's name. It isolates the pod in the directions that are given."""
         spec = {"podSelector": {"matchLabels": {"name": pod.name}}, "policyTypes": [direction.title() for direction in rules]}
         self.create("networkpolicies", pod.name, pod.namespace, spec=spec | rules)
+
+    def install_crd(self):
+        self.api.create(CRDS, CRD)
+
+    def cluster_policy(self, spec, name):
+        self.create(CNP, name, spec=spec)
 
     def clear(self, *kinds):
         for kind in kinds:

@@ -8,6 +8,7 @@ import socket
 import struct
 import traceback
 
+from api import CNP
 from checks import check
 from cluster import SLOWNESS
 from harness.lan import sh, socket_at
@@ -267,5 +268,5 @@ def forwarding(lan):
             except (AssertionError, OSError):
                 print(f"FAILED  {name}: {traceback.format_exc()}", flush=True)
                 failed.append(name)
-            k.clear("networkpolicies", "services", "endpointslices")
+            k.clear(CNP, "networkpolicies", "services", "endpointslices")
     assert not failed, f"these steps failed: {failed}"

@@ -1,11 +1,13 @@
 """The controller with a failing API server, with quotas, and at its cluster's end."""
 from concurrent.futures import ThreadPoolExecutor
 
+from api import CNP, CNP_GROUP, CRDS
 from checks import check
+from cluster_policies import CRD, admin, on_ports, pods_named, rule
 from harness.lan import sh
 from harness.shop import restart
 from harness.waiting import wait_until
-from mock_api import CUT_PAGE, DOWN, EXPIRED_PAGE, FAILED_PAGE
+from mock_api import CUT_PAGE, DOWN, EXPIRED_PAGE, FAILED_PAGE, FORBIDDEN
 from mock_cluster import MockCluster
 from probes import BLOCKED, expect, probes
 from workloads import INTERNET, selecting
@@ -90,6 +92,38 @@ def unknown_policies(k):
            probes(k.pods("a"), [late], 81, BLOCKED) + probes(k.pods("a"), [late], 80, [late]), seconds=0)
 
 
+def cluster_policy_api(k):
+    """The CRD appears, changes its version, and disappears. In between, its requests fail."""
+    a, b = k.pods("ab")
+    blocked, allowed = probes([a], [b], 80, BLOCKED), probes([a], [b], 80, [b])
+
+    def set_action(action):
+        k.cluster_policy(admin(pods_named(b), ingress=[rule(action, pods_named(a), protocols=on_ports(80))]), "guard")
+
+    set_action("Deny")
+    k.install_crd()
+    expect("the controller finds a CRD that appears later", blocked)
+    await_translation(k)
+    before = revisions(k)
+    with k.api.changing():
+        k.api.faults = {CNP_GROUP: DOWN}
+        k.api.create(CRDS, CRD | {"spec": {"versions": [{"name": "v1beta1"}]}})
+    await_failures(k, CNP_GROUP)
+    with k.api.changing():
+        k.api.faults = {CNP: FORBIDDEN}
+    await_failures(k, CNP)
+    await_translation(k)
+    check("a failed discovery and a 403 keep the known policies", revisions(k) == before)
+    set_action("Pass")
+    k.api.faults = {}
+    expect("the controller follows the CRD to a new version", allowed)
+    set_action("Deny")
+    expect("and watches that version", blocked)
+    k.clear(CRDS)
+    expect("without the CRD, no policy is left", allowed)
+    wait_until(lambda: not any(chain.get("origin", "").startswith("tier:") for chain in k.objects("chains").values()), "the deletion of the tiers' chains", 30)
+
+
 def quotas(k, service):
     a, b = k.pods("ab")
     red, bystander = k.pod("red", "red"), k.pod("bystander", "red")
@@ -133,5 +167,6 @@ def watches(lan):
         partial_lists(k, working)
         rotated_token(k)
         unknown_policies(k)
+        cluster_policy_api(k)
         quotas(k, service)
         retirement(k, service)

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import guide
 import yaml
-from api import SERVER, path
+from api import CNP, CNP_GROUP, SERVER, path
 from cluster import CRASHES, Cluster
 from images import with_binary, with_other_architecture
 from kubeadm import KubeadmTestbed
@@ -229,7 +229,7 @@ class Tenant(WithSelvage):
 
     def create_account(self):
         watched = {"": ["pods", "services", "namespaces", "nodes"], "discovery.k8s.io": ["endpointslices"],
-                   "networking.k8s.io": ["networkpolicies"]}
+                   "networking.k8s.io": ["networkpolicies"], CNP_GROUP: [CNP]}
         rules = [{"apiGroups": [group], "resources": resources, "verbs": ["get", "list", "watch"]} for group, resources in watched.items()]
         rules += [{"apiGroups": [""], "resources": ["services/status"], "verbs": ["patch"]},
                   {"apiGroups": [""], "resources": ["events"], "verbs": ["create"]}]

@@ -1,4 +1,4 @@
-"""What NetworkPolicies allow, by the API reference. It judges one connection at a time, and shares nothing with Selvage."""
+"""What NetworkPolicies and ClusterNetworkPolicies allow, by the API references. It judges one connection at a time, and shares nothing with Selvage."""
 import dataclasses
 import functools
 import ipaddress
@@ -46,15 +46,53 @@ def matches_port(entry, server, protocol, port):
     return "port" not in entry or entry["port"] <= port <= entry.get("endPort", entry["port"])
 
 
-def allows(policies, client, server, protocol, port):
-    """`policies` are pairs of namespace and spec, without the API server's defaults."""
-    def passes(direction, peers, pod, other):
+def matches_cluster_peer(peer, party):
+    """Also for subjects."""
+    [(kind, value)] = peer.items()
+    if kind == "networks":
+        return any(contains(network, party.address) for network in value)
+    if kind == "nodes":
+        return bool(party.node) and not party.namespace and selects(value, party.labels)
+    pods = value if kind == "pods" else {"namespaceSelector": value, "podSelector": {}}
+    return bool(party.namespace) and selects(pods["namespaceSelector"], party.namespace_labels) and selects(pods["podSelector"], party.labels)
+
+
+def matches_protocol(entry, server, protocol, port):
+    [(kind, value)] = entry.items()
+    if kind == "destinationNamedPort":
+        return {"name": value, "protocol": protocol, "containerPort": port} in server.ports
+    wanted = value["destinationPort"]
+    return kind.upper() == protocol and (wanted["range"]["start"] <= port <= wanted["range"]["end"] if "range" in wanted else wanted["number"] == port)
+
+
+def allows(policies, client, server, protocol, port, cluster_policies=None):
+    """`policies` are pairs of namespace and spec, without the API server's defaults. `cluster_policies` maps names to specs.
+
+    If client and server are the same pod, the connection goes through a Service.
+    """
+    # The API leaves the order of equal priorities to the implementation, and Selvage documents that names decide.
+    ranked = [spec for _, spec in sorted((cluster_policies or {}).items(), key=lambda item: (item[1]["priority"], item[0]))]
+
+    def tier_action(tier, direction, peers, pod, other):
+        return next((rule["action"] for spec in ranked if spec["tier"] == tier and matches_cluster_peer(spec["subject"], pod)
+                     for rule in spec.get(direction.lower(), [])
+                     if any(matches_cluster_peer(peer, other) for peer in rule[peers])
+                     and (not rule.get("protocols") or any(matches_protocol(entry, server, protocol, port) for entry in rule["protocols"]))), "Pass")
+
+    def namespace_action(direction, peers, pod, other):
         isolating = [spec for namespace, spec in policies if namespace == pod.namespace and selects(spec["podSelector"], pod.labels)
                      and direction in (spec.get("policyTypes") or (["Ingress", "Egress"] if spec.get("egress") else ["Ingress"]))]
-        return not isolating or any(
+        if not isolating:
+            return "Pass"
+        is_allowed = client == server or any(
             (not rule.get(peers) or any(matches_peer(peer, pod.namespace, other) for peer in rule[peers]))
             and (not rule.get("ports") or any(matches_port(entry, server, protocol, port) for entry in rule["ports"]))
             for spec in isolating for rule in spec.get(direction.lower(), []))
+        return "Accept" if is_allowed else "Deny"
+
+    def passes(*side):
+        actions = tier_action("Admin", *side), namespace_action(*side), tier_action("Baseline", *side)
+        return next((action for action in actions if action != "Pass"), "Accept") == "Accept"
 
     is_own_node = not client.namespace and client.node == server.node
-    return client == server or is_own_node or (passes("Egress", "to", client, server) and passes("Ingress", "from", server, client))
+    return is_own_node or (passes("Egress", "to", client, server) and passes("Ingress", "from", server, client))

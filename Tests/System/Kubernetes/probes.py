@@ -17,8 +17,8 @@ from harness.lan import LIBC
 
 FAMILIES = {4: socket.AF_INET, 6: socket.AF_INET6}
 PROTOCOLS = {"TCP": socket.SOCK_STREAM, "UDP": socket.SOCK_DGRAM}
-# What a probe can expect instead of a reply. BLOCKED is silence or any error.
-REFUSED, BLOCKED = "refused", "blocked"
+# What a probe can expect instead of a reply. DROPPED is silence, and BLOCKED is silence or any error.
+REFUSED, DROPPED, BLOCKED = "refused", "no reply", "blocked"
 # How long blocked probes must stay unanswered after all others have their replies. Also UDP's retransmission interval.
 QUIET_SECONDS = 0.5
 SHOWN_FAILURES = 12
@@ -176,7 +176,7 @@ class Servers:
 
 @dataclasses.dataclass(eq=False)
 class Probe:
-    """A new connection. `wanted` is REFUSED, BLOCKED, or the places that may reply. They must see the address of `seen`."""
+    """A new connection. `wanted` is REFUSED, DROPPED, BLOCKED, or the places that may reply. They must see the address of `seen`."""
     client: Place
     address: str
     port: int
@@ -189,8 +189,8 @@ class Probe:
     def accepts(self, reply):
         if self.wanted == BLOCKED:
             return bool(reply.error)
-        if self.wanted == REFUSED:
-            return reply.error == REFUSED
+        if self.wanted in (REFUSED, DROPPED):
+            return reply.error == self.wanted
         has_address = not self.seen or reply.client in self.seen.addresses.values()
         return has_address and any(place.name == reply.server for place in self.wanted)
 
@@ -208,9 +208,9 @@ def probes(clients, targets, port, wanted, keeps_address=False, protocols=PROTOC
 
 def send_all(batch, seconds):
     """Runs probes in parallel, and returns their replies in order. Waits `seconds` for those that should get one."""
-    replies = [Reply(error="no reply")] * len(batch)
+    replies = [Reply(error=DROPPED)] * len(batch)
     waiting = collections.deque(range(len(batch)))
-    awaited = {index for index in waiting if batch[index].wanted != BLOCKED}
+    awaited = {index for index in waiting if batch[index].wanted not in (BLOCKED, DROPPED)}
     selector = selectors.EpollSelector()
 
     def step(client, index, action):

@@ -1,9 +1,10 @@
-"""Compares random NetworkPolicy sets with the oracle, on real connections."""
+"""Compares random sets of NetworkPolicies and ClusterNetworkPolicies with the oracle, on real connections."""
 import dataclasses
 import itertools
 import json
 import os
 
+from api import CNP
 from checks import check
 from generator import NAMESPACE_LABELS, POD_LABELS, Generator
 from oracle import Party, allows
@@ -26,7 +27,8 @@ class Comparison:
         ports = [entry for index, port in enumerate(PORTS) for entry in both_protocols(f"p{port}", port=8000 + index, targetPort=port)]
         self.services = {pod: k.service([], pod.namespace, type="NodePort", selector={"name": pod.name}, ports=ports) for pod in self.pods}
         self.attachment = self.node.sources_toward(self.pods[0])
-        self.labels, self.namespace_labels, self.policies = {}, {}, {}
+        self.labels, self.namespace_labels, self.policies, self.cluster_policies = {}, {}, {}, {}
+        k.install_crd()
 
     def relabel(self, generator):
         for pod in self.pods:
@@ -48,9 +50,19 @@ class Comparison:
             self.k.api.delete("networkpolicies", name, namespace)
         self.policies = wanted
 
+    def replace_cluster_policies(self, wanted):
+        for name, spec in wanted.items():
+            if name in self.cluster_policies:
+                self.k.api.replace_spec(CNP, name, spec)
+            else:
+                self.k.cluster_policy(spec, name)
+        for name in sorted(self.cluster_policies.keys() - wanted.keys()):
+            self.k.api.delete(CNP, name)
+        self.cluster_policies = wanted
+
     def party(self, place, family):
         if place not in self.pods:
-            return Party(place.addresses[family], place.node)
+            return Party(place.addresses[family], place.node, labels={"kubernetes.io/hostname": place.node})
         return Party(place.addresses[family], place.node, place.namespace, self.labels.get(place.name),
                      self.namespace_labels.get(place.namespace), place.ports)
 
@@ -67,7 +79,7 @@ class Comparison:
     def probes(self):
         policies = [(namespace, spec) for (namespace, _), spec in self.policies.items()]
         for port, protocol, family, server, client in itertools.product(PORTS, PROTOCOLS, FAMILIES, self.places, self.places):
-            source, destination = self.party(client, family), (self.party(server, family), protocol, port)
+            source, destination = self.party(client, family), (self.party(server, family), protocol, port, self.cluster_policies)
             is_allowed = allows(policies, source, *destination)
             # A node sends from its address in the pod network. Kubernetes leaves open whether an ipBlock matches that.
             if client == self.node and not is_allowed and allows(policies, dataclasses.replace(source, address=self.attachment[family]), *destination):
@@ -84,6 +96,7 @@ class Comparison:
             yield f"pod {pod.namespace}/{pod} {list(pod.addresses.values())} {self.labels[pod.name]}, named ports {pod.ports[0]['containerPort']}"
         yield from (f"namespace {labels}" for labels in self.namespace_labels.values())
         yield from (f"policy {'/'.join(key)} {json.dumps(spec)}" for key, spec in self.policies.items())
+        yield from (f"cluster policy {name} {json.dumps(spec)}" for name, spec in self.cluster_policies.items())
 
 
 def random_policies(k):
@@ -92,8 +105,11 @@ def random_policies(k):
     addresses = [place.addresses[family] for place in comparison.places for family in FAMILIES]
     failed = []
     for seed in range(SEED, SEED + SETS):
-        generator = Generator(seed, [pod.namespace for pod in comparison.pods], addresses)
-        comparison.replace_policies(generator.policies())
+        generator, tiers = (Generator(start, [pod.namespace for pod in comparison.pods], addresses) for start in (seed, f"tiers {seed}"))
+        policies = generator.policies()
+        # Every third set has no tiers. Another third has few NetworkPolicies, because they hide the Baseline tier.
+        comparison.replace_policies(policies[:2] if seed % 3 == 2 else policies)
+        comparison.replace_cluster_policies(tiers.cluster_policies() if seed % 3 else {})
         try:
             for step in "new policies", "new labels":
                 comparison.relabel(generator)
@@ -106,4 +122,5 @@ def random_policies(k):
     assert not failed, f"the seeds {failed} disagree with the oracle"
     check(f"{SETS} random policy sets agree with the oracle")
     comparison.replace_policies([])
+    comparison.replace_cluster_policies({})
     comparison.compare("after deleting all policies")

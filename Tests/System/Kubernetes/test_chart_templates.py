@@ -4,6 +4,7 @@ import json
 import subprocess
 
 import pytest
+import yaml
 from harness.settings import ROOT
 from pytest import mark
 
@@ -43,6 +44,23 @@ def test_monitoring(render):
     text = render(*options, "--set=metrics.port=9742")
     assert all(part in text for part in ("kind: PodMonitor", "kind: PrometheusRule", "$1:9742", "--metrics-port=9742"))
     assert "journalctl" not in text
+
+
+def test_dns_servers(render):
+    def rendered(*options):
+        documents = yaml.safe_load_all(render("--set=apiServer=https://192.0.2.1:6443", *options))
+        return next(json.loads(item["data"]["values.json"]) for item in documents if item and "values.json" in item.get("data", {}))["dnsServers"]
+
+    assert rendered() == []
+    assert rendered("--set=dnsServers={10.96.0.53,fd00:96::53}") == ["10.96.0.53", "fd00:96::53"]
+    with pytest.raises(ValueError, match="dnsServers"):
+        rendered(f"--set=dnsServers={{{','.join(f'10.96.0.{n}' for n in range(9))}}}")
+
+
+def test_both_roles_may_read_cluster_policies(render):
+    wanted = {"apiGroups": ["policy.networking.k8s.io"], "resources": ["clusternetworkpolicies"], "verbs": ["list", "watch"]}
+    for text in render("--set=apiServer=https://192.0.2.1:6443"), (ROOT / "Packaging/kubernetes-tenant.yaml").read_text():
+        assert any(item and item["kind"] == "ClusterRole" and wanted in item["rules"] for item in yaml.safe_load_all(text))
 
 
 def test_the_chart_has_the_example_alerts():

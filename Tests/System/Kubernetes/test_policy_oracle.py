@@ -1,4 +1,5 @@
 """The policy oracle agrees with the cases that Kubernetes' documentation spells out."""
+from cluster_policies import EVERYWHERE, admin, baseline, on_ports, rule
 from oracle import Party, allows
 from pytest import mark
 
@@ -41,3 +42,36 @@ def test_who_reaches_the_database(spec, allowed):
     policies = [("shop", {"podSelector": {}} | spec)]
     assert [name for name, client in CLIENTS.items() if allows(policies, client, DB, "TCP", 80)] == allowed.split()
     assert allows(policies, Party("192.0.2.2", "n2"), DB, "TCP", 80)
+
+
+ANY, OF_TEAM = {"namespaces": {}}, {"namespaces": TEAM["namespaceSelector"]}
+
+
+def incoming(tier, *actions, peer=ANY, priority=10, **fields):
+    return tier(ANY, priority, ingress=[rule(action, peer, **fields) for action in actions])
+
+
+@mark.kubernetes
+@mark.quick
+@mark.parametrize(("tiers", "spec", "allowed"), [
+    ([incoming(admin, "Deny", "Accept")], None, "outside"),
+    ([incoming(admin, "Deny", peer=OF_TEAM)], {"ingress": [{}]}, "web outside itself"),
+    ([incoming(admin, "Accept", peer=OF_TEAM)], {}, "foreign itself"),
+    ([incoming(admin, "Pass", "Deny")], peers(PODS), "web itself"),
+    ([incoming(admin, "Pass"), incoming(admin, "Accept"), incoming(baseline, "Deny")], None, "outside"),
+    ([incoming(admin, "Deny"), incoming(admin, "Accept", peer=OF_TEAM, priority=9)], None, "foreign outside"),
+    ([incoming(baseline, "Deny", priority=0), incoming(admin, "Accept")], None, f"{ALL} itself"),
+    ([incoming(baseline, "Deny")], peers(PODS), "web itself"),
+    ([incoming(baseline, "Pass", "Deny")], None, f"{ALL} itself"),
+    ([incoming(admin, "Deny", protocols=[{"destinationNamedPort": "sql"}])], None, "outside"),
+    ([incoming(admin, "Deny", protocols=[{"tcp": {"destinationPort": {"range": {"start": 79, "end": 80}}}}])], None, "outside"),
+    ([incoming(admin, "Deny", protocols=on_ports(81) + on_ports(80, ["UDP"]))], None, f"{ALL} itself"),
+    ([admin(OF_TEAM, egress=[rule("Deny", EVERYWHERE)])], None, "web outside itself"),
+    ([admin(ANY, egress=[rule("Deny", {"nodes": {}})])], None, f"{ALL} itself"),
+    ([admin(ANY, egress=[rule("Accept", ANY)])], {}, "itself"),
+])
+def test_tiers(tiers, spec, allowed):
+    policies = [] if spec is None else [("shop", {"podSelector": {}} | spec)]
+    request = DB, "TCP", 80, dict(zip("abc", tiers))
+    assert [name for name, client in (CLIENTS | {"itself": DB}).items() if allows(policies, client, *request)] == allowed.split()
+    assert allows(policies, Party("192.0.2.2", "n2", labels={}), *request)

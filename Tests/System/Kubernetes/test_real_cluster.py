@@ -12,11 +12,13 @@ SHORT = [
     *(f"test_pods.py::test_{name}" for name in ("connectivity", "egress", "host_port_at_loopback", "dns", "api_service")),
     *(f"test_services.py::test_{name}" for name in ("cluster_ip", "headless_label", "hairpin", "node_port", "no_endpoints")),
     "test_hints.py::test_same_zone", "test_chart.py::test_nodes_reply_to_kube_proxys_health_check",
-    "test_policies.py::test_first_packet", "test_random_policies.py", "test_chart.py::test_a_worker_changes_only_its_own_node"]
+    "test_policies.py::test_first_packet", "test_random_policies.py", "test_domain_names.py::test_cluster_dns",
+    "test_chart.py::test_a_worker_changes_only_its_own_node"]
 ON_KUBEADM = [
     "test_kubeadm.py", *(f"test_pods.py::test_{name}" for name in ("connectivity", "egress")),
     *(f"test_services.py::test_{name}" for name in ("cluster_ip", "node_port"))]
 CONTRACTS = [f"test_{name}.py" for name in ("pods", "services", "hints", "balancers", "policies", "controller")]
+EGRESS = [f"test_{name}.py" for name in ("cluster_policies", "domain_names", "port_groups")]
 
 
 @mark.timeout(1200, func_only=True)
@@ -31,6 +33,8 @@ def test_short(script):
     case(RUN, "helm", *CONTRACTS, "--control-planes=3", name="helm"),
     case(RUN, "helm", *CONTRACTS, "--control-planes=3", "--set=encrypt=true", name="encrypted"),
     case(RUN, "helm", "test_random_policies.py", name="random_policies"),
+    case(RUN, "helm", *EGRESS, name="egress"),
+    case(RUN, "tenant", *EGRESS, name="tenant_egress"),
     case(RUN, "helm", "test_lifecycle.py", "--control-planes=3", name="lifecycle"),
     case(RUN, "helm", "test_chart.py", "test_availability.py", name="availability"),
     case(RUN, "peer", "test_migration.py", name="migration"),

@@ -25,7 +25,7 @@ ROOT = HERE.parents[2]
 NODES = ("n1", "n2", "n3")
 POD_NETWORKS = ["10.244.0.0/16", "fd00:244::/64"]
 SERVICE_NETWORKS = ["10.96.0.0/16", "fd00:96::/112"]
-DNS = "10.96.0.10"
+DNS, DNS_LABELS = "10.96.0.10", {"k8s-app": "kube-dns"}
 CONTROL_PLANE = ("kube-apiserver", "etcd", "kube-controller-manager", "kube-scheduler")
 
 
@@ -86,7 +86,7 @@ class Testbed:
         ports = [{"name": protocol.lower(), "port": 53, "protocol": protocol} for protocol in ("TCP", "UDP")]
         metadata = {"name": "kube-dns", "labels": {"kubernetes.io/service-name": "kube-dns"}}
         until(lambda: self.api.get("serviceaccounts", "default"), "the default service account")
-        self.api.create("services", {"metadata": {"name": "kube-dns"}, "spec": {"clusterIP": DNS, "ports": ports}}, "kube-system")
+        self.api.create("services", {"metadata": {"name": "kube-dns", "labels": DNS_LABELS}, "spec": {"clusterIP": DNS, "ports": ports}}, "kube-system")
         self.api.create("endpointslices", {"metadata": metadata, "addressType": "IPv4", "ports": ports,
                                            "endpoints": [{"addresses": ["192.0.2.1"]}]}, "kube-system")
         until(lambda: len(self.api.list("nodes")) == len(NODES), "the registration of all Nodes")

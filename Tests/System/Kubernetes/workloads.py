@@ -6,7 +6,8 @@ import types
 import uuid
 from pathlib import Path
 
-from api import is_ready
+from api import CNP, CRDS, is_ready
+from cluster_policies import CRD, TYPE
 from networks import SOCKET
 from probes import PROTOCOLS, Place, Servers, by_family
 from testbed import NODES, node_addresses, run, until
@@ -67,9 +68,10 @@ class Workloads(contextlib.ExitStack):
     def __init__(self, testbed):
         super().__init__()
         self.testbed, self.api = testbed, testbed.api
-        for resource in "deployments", "replicasets", "networkpolicies", "services", "endpointslices", "pods":
+        custom = [CNP] if self.api.list(CRDS, fields=f"metadata.name={CRD['metadata']['name']}") else []
+        for resource in *custom, "deployments", "replicasets", "networkpolicies", "services", "endpointslices", "pods":
             for item in self.api.list(resource, labels="temporary"):
-                self.api.delete(resource, item["metadata"]["name"], item["metadata"]["namespace"], gracePeriodSeconds=0)
+                self.api.delete(resource, item["metadata"]["name"], item["metadata"].get("namespace"), gracePeriodSeconds=0)
         self.servers = Servers(self)
 
     def node(self, name):
@@ -151,12 +153,23 @@ class Workloads(contextlib.ExitStack):
         self.create("networkpolicies", name, spec=selector | rules | {"policyTypes": [direction.title() for direction in rules]})
         return name
 
-    def warning(self, name):
-        """Waits for a Warning Event about an object, and returns its message."""
+    def install_crd(self):
+        """Makes the API server serve ClusterNetworkPolicies. The CRD stays for later tests."""
+        self.api.ensure(CRDS, CRD)
+        until(lambda: self.api.list(CNP) is not None, "the start of the ClusterNetworkPolicy API")
+
+    def cluster_policy(self, spec, name=None):
+        name = name or unique("cluster-policy")
+        self.create(CNP, name, spec=spec, **TYPE)
+        return name
+
+    def warning(self, name, text=""):
+        """Waits for a Warning Event about an object that contains a text, and returns its message."""
         def find():
             events = self.api.list("events", fields=f"type=Warning,involvedObject.name={name}")
             # Kubernetes' endpoint controllers report their own write conflicts.
-            return next(event["message"] for event in events if not event["source"].get("component", "").startswith("endpoint"))
+            return next(event["message"] for event in events
+                        if text in event["message"] and not event["source"].get("component", "").startswith("endpoint"))
         return until(find, f"a Warning Event about {name}", 60)
 
     def route(self, target, node):

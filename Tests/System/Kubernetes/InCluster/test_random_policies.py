@@ -1,4 +1,4 @@
-"""Generated NetworkPolicies, compared with an oracle. POLICY_SETS says how many."""
+"""Generated NetworkPolicies and ClusterNetworkPolicies, compared with an oracle. POLICY_SETS says how many."""
 from pytest import mark
 from random_policies import random_policies
 
