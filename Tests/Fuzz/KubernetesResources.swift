@@ -29,6 +29,7 @@ func fuzzKubernetesResources(_ bytes: [UInt8]) {
     translator.update(node: name.name, NodeAddresses(value))
     translator.update(pod: name, Pod(value))
     translator.update(policy: name, NetworkPolicy(value))
+    translator.update(clusterPolicy: name.name, ClusterPolicy(value))
     translator.update(service: name, ServiceSpec(value))
     translator.update(slice: name, EndpointSlice(value))
     for _ in 0..<64 {

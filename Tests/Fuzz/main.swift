@@ -133,7 +133,9 @@ private func fuzz(_ kind: UInt8, _ bytes: UnsafeRawBufferPointer) {
         if let query = DNSQuery(Array(bytes)) { _ = (query.answer(code: .refused), query.reverseAddress) }
         if let reply = DNSReply(Array(bytes), to: DNSQuery(id: 0, "a", type: 1)) {
             _ = reply.aged(1, for: DNSQuery(id: 0, "a", type: 1))
+            for (alias, _) in reply.resolution(of: "a").aliases { _ = DomainPattern(exactly: alias) }
         }
+        if let pattern = try? DomainPattern(parsing: text) { _ = Set([pattern]).matches(text) }
         if let segment = TCPSegment(Array(bytes)) { _ = segment.reset }
         for service in [BridgeClient.Service.names, .metadata] { fuzzConnection(Array(bytes), service) }
         _ = HostResolvers.servers(in: text)

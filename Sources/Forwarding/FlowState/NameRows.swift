@@ -122,16 +122,20 @@ extension StateTable {
 
     package func hasNames(at port: Tag) -> Bool { nameShares.count(of: port) > 0 }
 
-    /// The addresses that a port has resolved for a name, the most recently used first. It reads the whole table.
+    /// The addresses that a port has resolved for a name, the most recently used first. If there are none, those that are stored
+    /// under a pattern that matches it. It reads the whole table.
     package func addresses(of name: String, at port: Tag) -> [IPAddress] {
-        var found: [(used: UInt64, address: IPAddress)] = []
+        var found: [(used: UInt64, address: IPAddress, isExact: Bool)] = []
         names.visit { row in
-            if row.key.port == port, row.key.name == name, case .address(let address) = row.key.answer {
-                found.append((row.used, address))
+            if row.key.port == port, case .address(let address) = row.key.answer,
+                DomainPattern.longest(matching: name, where: { $0.description == row.key.name }) != nil
+            {
+                found.append((row.used, address, row.key.name == name))
             }
             return true
         }
-        return found.sorted { $0 > $1 }.map(\.address)
+        if found.contains(where: \.isExact) { found.removeAll { !$0.isExact } }
+        return found.sorted { ($0.used, $0.address) > ($1.used, $1.address) }.map(\.address)
     }
 
     /// Stores the result of a lookup. It is news only if the row is new, because flows don't depend on its terms.

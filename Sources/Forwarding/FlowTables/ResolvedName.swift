@@ -4,6 +4,7 @@ import Wire
 
 /// What a DNS reply has told one port about a name.
 package struct ResolvedName: Sendable, Hashable {
+    /// What a record of the reply holds.
     package enum Answer: Sendable, Hashable {
         case address(IPAddress)
         /// A target on the name's CNAME chain. A query for it counts as a query for the name.

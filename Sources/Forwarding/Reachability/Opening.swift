@@ -162,7 +162,7 @@ extension Search {
                 let chain = region.whole.generatedChain(of: rule)
                 let list = chain?.policies(behind: rule.rule, droppedAt: nil).first ?? chain?.ownership.origin
                 let patterns = rule.domains.map { $0.sorted().map(\.description).joined(separator: " ") }
-                return "\(list ?? rule.list), rule \(rule.rule)"
+                return "\(list ?? rule.list), rule \(chain?.displayName(ofRule: rule.rule) ?? rule.rule)"
                     + (patterns.map { " (only if resolved for \($0))" } ?? "")
             }
     }

@@ -58,6 +58,9 @@ extension Chain {
     /// Whether it has the rules of one tier of ClusterNetworkPolicies. Each rule's description is its policy's name.
     package var isPolicyTier: Bool { ownership.origin?.hasPrefix("tier:") == true }
 
+    /// A rule's ID for reports. In a tier, it is the name of the policy's rule, without the suffix that makes it unique.
+    package func displayName(ofRule id: String) -> String { isPolicyTier ? String(id.prefix { $0 != "_" }) : id }
+
     /// Policies with the port groups of their pods. A namespace's chain ends with a drop rule for each policy, which has the
     /// policy's name.
     package var isolatingPolicies: [(origin: String, group: String)] {

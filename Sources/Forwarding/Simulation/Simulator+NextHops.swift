@@ -19,7 +19,7 @@ extension Simulator {
         }
         let source = key.ipSource
         let match = fabric.routing.lookup(source, root: root)
-        let routes = fabric.routing.indices(of: match)
+        let routes = fabric.routing.indices(of: match).drop { [fabric] in fabric.routing.routes[$0].group != 0 }
         let bits = rounded(match.bits, source.family.width)
         verdict.mask.includeSource(prefix: bits)
         depend(

@@ -367,18 +367,6 @@ extension Simulator {
         return count <= 1 ? first : share(first, range, isNear: router.prefersNear)
     }
 
-    /// Whether a `fromGroup` route applies to the packet.
-    @inline(never)
-    private mutating func isForSender(_ route: RouteRecord, to destination: IPAddress, _ router: InPlace<RouterRecord>)
-        -> Bool
-    {
-        guard current.ingressPort >= 0, isMember(current.ingressPort, of: route.group) else { return false }
-        let (isSkipped, bits) = fabric.groupRoutesSkip(destination, in: router.tag)
-        depend(on: .tunnelEnds)
-        verdict.mask.includeDestination(prefix: rounded(bits, destination.family.width))
-        return !isSkipped
-    }
-
     /// Shares flows among routes of equal cost by rendezvous hashing: each flow takes the route with the highest rank. Adding or
     /// removing a route moves only the flows that have to move, and all hosts choose alike.
     ///

@@ -284,6 +284,9 @@ package struct Simulator: ~Copyable {
         // A dropped packet begins no connection, and keeps none alive.
         let goesOn = verdict.wait == nil && (verdict.drop == nil || verdict.drop == .consumed)
         if goesOn {
+            if current.ingressPort >= 0, fabric.hasChainsWithDomains(portRecords[Int(current.ingressPort)].tenant) {
+                forgetMisdirectedConnections()
+            }
             if current.unvouched != 0 { forgetUnvouched() }
             for use in verdict.connections {
                 verdict.learned.append(.connection(use.tuple, zone: use.zone, flags: original.tcpFlags))

@@ -22,6 +22,8 @@ struct PolicyTiers: Sendable {
     /// The subjects of the policies with `domainNames`.
     private(set) var resolvingPods: Set<PodSelection> = []
     private(set) var problems: [Origin: String] = [:]
+    /// The port groups that the stored chains name, if those chains are to stay as they are.
+    private(set) var keptGroups: Set<String>?
     private var room = PolicyTiers.maxEntries
 
     /// Limits of the cluster. Policies of higher precedence get their share first.
@@ -39,8 +41,32 @@ struct PolicyTiers: Sendable {
 
     init() {}
 
-    /// - Parameter format: the command format that the cluster writes.
+    /// Keeps the stored chains, because the policies can't be read.
+    init(keepingThoseOf tenant: String, in topology: Topology) {
+        var groups: Set<String> = []
+        for direction in Direction.allCases {
+            for tier in ClusterPolicy.Tier.allCases {
+                for rule in topology.chains[DevicePath(tenant: tenant, name: Self.chain(tier, direction))]?.rules ?? []
+                {
+                    layout.directions.insert(direction)
+                    if rule.condition.domains != nil { layout.relaysDNS = true }
+                    groups.formUnion(
+                        [rule.condition.ingressPortGroup, rule.condition.outPortGroup].compactMap { $0?.value })
+                }
+            }
+        }
+        keptGroups = groups
+    }
+
+    /// - Parameter format: the command format that the cluster writes. An older leader would delete the chains.
     init(_ inventory: Inventory, attachments: [IPAddress: IPAddress], format: UInt8) {
+        guard format >= DomainPattern.format else {
+            for name in inventory.clusterPolicies.keys {
+                problems[Origin(.clusterPolicy, name)] =
+                    "the policy has no effect until the upgrade of Selvage is finished; run selvage cluster upgrade"
+            }
+            return
+        }
         let all = inventory.clusterPolicies.sorted {
             ($0.value.tier.rawValue, $0.value.priority, $0.key) < ($1.value.tier.rawValue, $1.value.priority, $1.key)
         }
@@ -57,7 +83,7 @@ struct PolicyTiers: Sendable {
             for direction in Direction.allCases where policy.rules[direction]?.isEmpty == false {
                 layout.directions.insert(direction)
                 selections[subject.group] = subject
-                add(name, policy, subject, direction, expansion, reserved: reserved, format: format)
+                add(name, policy, subject, direction, expansion, reserved: reserved)
             }
         }
         for (name, policy) in all.dropFirst(Self.maxPolicies) {
@@ -100,23 +126,23 @@ struct PolicyTiers: Sendable {
 
     private mutating func add(
         _ name: String, _ policy: ClusterPolicy, _ subject: PodSelection, _ direction: Direction, _ start: Expansion,
-        reserved: Int, format: UInt8
+        reserved: Int
     ) {
         var chain = rules[policy.tier, default: [:]].removeValue(forKey: direction) ?? []
         defer { rules[policy.tier]?[direction] = chain }
-        var ids = Set(chain.map(\.id))
+        // Reports of past packets keep only a rule's ID, so no other policy may get it later.
+        let (digest, first) = (ObjectNames.digest(name, bytes: 6), chain.count)
         func append(_ condition: Condition, _ action: ChainAction, label: String) {
-            var rule = Rule(id: label, condition: condition, action: action)
+            var rule = Rule(id: "\(label)_\(digest)_\(chain.count - first)", condition: condition, action: action)
             if rule.condition[keyPath: direction.ownGroup] == nil {
                 rule.condition[keyPath: direction.ownGroup] = Match(subject.group)
             }
-            if !ids.insert(label).inserted { rule.id = "\(label)_\(chain.count + 1)" }
-            if format >= Rule.descriptionFormat { rule.comment = name }
+            rule.comment = name
             chain.append(rule)
         }
         for (number, rule) in policy.rules[direction, default: []].enumerated() {
-            // Labels have no underscore, so the IDs with a position are unique too.
-            let isUsable = isValidName(rule.name) && rule.name.utf8.count <= 56 && !rule.name.contains("_")
+            // Reports show the ID up to its first underscore.
+            let isUsable = isValidName(rule.name) && rule.name.utf8.count <= 45 && !rule.name.contains("_")
             let label = isUsable ? rule.name : "\(direction)-\(number)"
             var expansion = start
             expansion.room = room
@@ -124,10 +150,6 @@ struct PolicyTiers: Sendable {
                 if let defect = rule.defect { throw defect }
                 let conditions = try expansion.conditions(
                     rule.peers, rule.ports, direction, subject, after: chain.count + reserved)
-                let hasDomains = conditions.contains { $0.domains != nil }
-                if hasDomains, format < DomainPattern.format {
-                    throw Explanation("domainNames need a finished upgrade; run selvage cluster upgrade")
-                }
                 if selections.count + expansion.selections.keys.count(where: { selections[$0] == nil })
                     > Self.maxSelections
                 {
@@ -135,7 +157,7 @@ struct PolicyTiers: Sendable {
                 }
                 selections.merge(expansion.selections) { $1 }
                 room = expansion.room
-                if hasDomains { resolvingPods.insert(subject) }
+                if conditions.contains(where: { $0.domains != nil }) { resolvingPods.insert(subject) }
                 for condition in conditions { append(condition, rule.action, label: label) }
             } catch {
                 let effect = rule.action == .accept ? "allows nothing" : "denies all \(direction) traffic"

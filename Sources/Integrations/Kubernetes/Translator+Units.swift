@@ -27,8 +27,8 @@ extension Translator {
         case .attachment(let host): try attach(host, &batch.edit)
         case .group(let name) where groups[name] != nil:
             try replace(unit, with: [group(name, for: nil)], &batch.edit)
-            batch.countsAgainstQuotas = true
-        case .unusedGroup(let name) where groups[name] == nil:
+            if tiers.selections[name] == nil { batch.countsAgainstQuotas = true }
+        case .unusedGroup(let name) where groups[name] == nil && tiers.keptGroups?.contains(name) != true:
             for var port in batch.edit.topology.ports.ports(of: bridge)
             where port.groups.contains(name) && port.owner == KubernetesCluster.owner {
                 if batch.edit.touchedCount >= Self.portsPerBatch {
@@ -197,22 +197,23 @@ extension Translator {
         if let group = portGroup(of: name.namespace, in: topology) { port.groups.insert(group) }
         if tiers.resolvingPods.contains(where: { $0.covers(name.namespace, namespace) && $0.selects(pod) }) {
             port.dnsProxy = dnsServers
+        } else if tiers.keptGroups != nil {
+            port.dnsProxy = old.dnsProxy
         }
         return port
     }
 
     // MARK: - Policies and Services
 
+    /// No quota applies, because failing closed would cut off all pods. The tiers have limits of their own.
     private func translateTiers(_ batch: inout Batch) throws -> [Origin?: String] {
         var tiers = tiers
         // Chains that are no longer needed are emptied here, and deleted in the cleanup.
-        if !tiers.layout.directions.isEmpty || owned[.tiers] != nil {
+        if tiers.keptGroups == nil, !tiers.layout.directions.isEmpty || owned[.tiers] != nil {
             if let reason = refusals[.tiers] {
                 tiers = tiers.closed(in: inventory, because: reason)
             } else if let reason = tiers.selections.keys.compactMap({ clusterProblems[.group($0)] }).min() {
                 throw Explanation(reason)
-            } else if !tiers.layout.directions.isEmpty {
-                batch.countsAgainstQuotas = true
             }
             try replace(.tiers, with: tiers.chains(of: tenant), &batch.edit)
         }

@@ -59,6 +59,10 @@ package struct Translator: Sendable {
     package let tenant: String
     /// False while a watch is down. New pods then wait, because their policies may be unknown.
     package var isCurrent = true
+    /// False if access to the ClusterNetworkPolicies has been refused from the start. Their stored objects then stay as they are.
+    package var knowsClusterPolicies = true {
+        didSet { if knowsClusterPolicies != oldValue { areTiersStale = true } }
+    }
     package var apiServer: APIServer?
     /// The command format that the cluster writes.
     package var format = UInt8.max
@@ -328,7 +332,15 @@ package struct Translator: Sendable {
     }
 
     private mutating func compileTiers(_ attachments: [IPAddress: IPAddress]) {
-        let old = exchange(&tiers, with: PolicyTiers(inventory, attachments: attachments, format: format))
+        let old = exchange(
+            &tiers,
+            with: knowsClusterPolicies
+                ? PolicyTiers(inventory, attachments: attachments, format: format)
+                : PolicyTiers(keepingThoseOf: tenant, in: topology))
+        if let kept = old.keptGroups, tiers.keptGroups == nil {
+            for name in kept { note(.unusedGroup(name)) }
+            for case .pod(let name) in owned.keys { note(.pod(name)) }
+        }
         replaceGroups(old.selections, with: tiers.selections)
         if old.layout != tiers.layout { staleNamespaces.formUnion(policies.keys) }
         let servers = tiers.layout.relaysDNS ? currentDNSServers : []

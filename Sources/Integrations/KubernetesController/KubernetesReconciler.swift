@@ -193,7 +193,7 @@ package struct KubernetesReconciler: Reconciler {
             found.append(
                 Alarm(
                     .kubernetes, about: "\(tenant) cluster policies",
-                    "tenant \(tenant) may not read its ClusterNetworkPolicies, so they may not be enforced: \(printable(text, limit: 400))",
+                    "tenant \(tenant) may not read its ClusterNetworkPolicies, so changes to them have no effect, and new pods may escape them: \(printable(text, limit: 400))",
                     remedy: "allow list and watch of clusternetworkpolicies, as the RBAC rules of this version do"))
         }
         if let (text, since) = session.failure, now - since >= Self.alarmDelay {

@@ -89,6 +89,7 @@ final class ResourceWatch: Sendable {
     var isOutdated: Bool { probes.check.withLock { $0.isOutdated } }
 
     func deliver(to translator: inout Translator) {
+        if !translator.isAmidStages { translator.knowsClusterPolicies = !clusterPolicies.isUnknown }
         for feed in translator.isAmidStages ? serviceFeeds : feeds { feed.deliver(&translator) }
     }
 }

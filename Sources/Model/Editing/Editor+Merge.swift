@@ -3,6 +3,7 @@ import Fields
 import Machines
 import Manifest
 import Topology
+import Wire
 
 /// `apply --merge`: a manifest adds to the objects that exist, and removes nothing.
 extension Editor {
@@ -35,10 +36,31 @@ extension Editor {
         }
         for tenant in tenants where tenant.value[EgressIP.section] != nil {
             var expansion = EgressIP.expand(tenant.value[EgressIP.section], of: tenant.key, in: topology, reading)
+            for router in expansion.sections["routers"]?.members ?? [] {
+                try clearEgressRouter(DevicePath(tenant: tenant.key, name: router.key))
+            }
             for (router, routes) in expansion.routes {
                 expansion.sections["routers"]?[router] = ["routes": .array(routes.map { $0.value(.manifest) })]
             }
             try merge(manifest: ["tenants": [tenant.key: expansion.sections]])
+        }
+    }
+
+    /// An egress IP has one address, gateway and group, so a changed entry replaces those of the earlier one.
+    private mutating func clearEgressRouter(_ path: DevicePath) throws {
+        guard var router = topology.routers[path] else { return }
+        try checkAccess(to: router.key)
+        router.routes = []
+        result.put(router)
+        for var port in topology.ports(of: path) {
+            let gateways = port.addresses.map { NextHop.gateway($0.address, port: nil) }
+            if var inner = port.peer.flatMap({ topology.routers[$0.device] }), inner.path.tenant == path.tenant {
+                inner.routes.removeAll { $0.group != nil && gateways.contains($0.nextHop) }
+                result.put(inner)
+            } else if port.path.name == "lan" {
+                port.addresses = []
+                result.put(port)
+            }
         }
     }
 

@@ -28,6 +28,7 @@ enum Objects {
         "acl": "security-group or chain", "firewall": "security-group or chain", "network": "bridge",
         "subnet": "bridge", "switch": "bridge", "switches": "bridge", "vpc": "tenant", "project": "tenant",
         "lb": "vip or pool", "load-balancer": "vip or pool", "vm": "port, or selvage get workloads",
+        "egress-ip": "router; an egress IP expands to a router named egress-NAME",
     ]
 
     /// Validates a name for a kind of object.

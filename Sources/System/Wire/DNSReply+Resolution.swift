@@ -13,6 +13,8 @@ extension DNSReply {
     private static let maxAliases = 16
     /// A name has at most 127 labels, and each may end in a pointer.
     private static let maxNameSteps = 255
+    /// Limits the work for a reply. The records of one name follow each other, and their name is decoded once.
+    private static let maxDecodedNames = 64
 
     /// Follows the CNAME chain from a name. Records for other names, and those of other sections, don't count.
     package func resolution(of name: String) -> Resolution {
@@ -20,9 +22,15 @@ extension DNSReply {
         guard code == 0 else { return result }
         var targets: [String: (name: String, ttl: UInt32)] = [:]
         var addresses: [(owner: String, address: IPAddress, ttl: UInt32)] = []
-        for (start, at) in answerStarts where number(at: at + 2, size: 2) == 1 {
-            // Most records point to the question.
-            guard let owner = number(at: start, size: 2) == 0xc00c ? name : self.name(at: start) else { continue }
+        // Most records point to the question.
+        var previous: (bytes: ArraySlice<UInt8>, name: String?) = ([0xc0, 0x0c], name)
+        var decoded = 0
+        for (start, at) in answerStarts where number(at: at + 2, size: 2) == 1 && decoded < Self.maxDecodedNames {
+            if bytes[start..<at] != previous.bytes {
+                previous = (bytes[start..<at], self.name(at: start))
+                decoded += 1
+            }
+            guard let owner = previous.name else { continue }
             let (data, given) = (at + 10, UInt32(number(at: at + 4, size: 4)))
             let ttl = given > .max / 2 ? 0 : given
             switch (UInt16(number(at: at, size: 2)), number(at: at + 8, size: 2)) {
@@ -33,6 +41,7 @@ extension DNSReply {
                 addresses.append((owner, IPAddress(high: high, low: low, family: .ipv6), ttl))
             case (DNSQuery.RecordType.cname, 1...):
                 if targets[owner] == nil { targets[owner] = self.name(at: data).map { ($0, ttl) } }
+                decoded += 1
             default: break
             }
         }

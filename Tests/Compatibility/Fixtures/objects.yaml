@@ -39,7 +39,7 @@ tenants:
   acme:
     limits: { connections: 100000, connectionsPerPort: 5000, translations: 50000, translationsPerPort: 1000, routers: 40 }
     lifetimes:
-      { tcpOpening: 20, tcpEstablished: 7200, tcpClosing: 60, tcpClosed: 5, unanswered: 10, udp: 90, icmp: 15, other: 300 }
+      { tcpOpening: 20, tcpEstablished: 7200, tcpClosing: 60, tcpClosed: 5, unanswered: 10, udp: 90, icmp: 15, other: 300, domains: 600 }
     addressGroups:
       office: [192.0.2.1, 198.51.100.0/24, "2001:db8::1", "2001:db8:1::/48"]
     portGroups: [edge, { name: twins, stateful: true }]
@@ -57,6 +57,7 @@ tenants:
           - { id: friends, group: web, description: "web servers, among themselves" }
           - { protocol: udp, port: [53, 4000-4999], addressGroup: office }
           - { protocol: icmpv6, icmp: 128 }
+          - { protocol: tcp, port: 443, domains: ["*.example.org", git.example.com] }
       clients: { out: [{}] }
 
     chains:
@@ -70,6 +71,7 @@ tenants:
         - { action: drop }
       conditions:
         - { inPort: [web/vm1, web/vm2], outPort: web/gw, action: accept }
+        - { domains: "*", action: accept }
         - { notInPort: web/vm1, notOutPort: [web/vm1, web/vm2], action: accept }
         - { inPortGroup: edge, outPortGroup: twins, ingressPortGroup: web, traversed: gw, action: accept }
         - { notInPortGroup: edge, notOutPortGroup: twins, notIngressPortGroup: edge, notTraversed: web, action: accept }
@@ -161,7 +163,7 @@ tenants:
         ports:
           # Every format of a bridge's port.
           vm1: { mac: "02:00:00:00:01:01", address: [10.0.1.11/24, "fd00:1::11/64"], host: h1, interface: tap1 }
-          vm2: { enabled: false, address: 10.0.1.12/24, vlan: 10 }
+          vm2: { enabled: false, address: 10.0.1.12/24, vlan: 10, dnsProxy: [192.0.2.53] }
           trunk1: { trunk: [10, 20, 4094] }
           trunk2: { trunk: all, native: 30 }
           trunk3: { trunk: [100], native: none }
@@ -197,6 +199,7 @@ tenants:
           - { to: "::/0", via: "fe80::1", port: up, weight: 5 }
           - { to: 10.6.0.0/16, from: 10.5.0.0/24, port: up }
           - { to: 10.7.0.0/16, type: blackhole }
+          - { to: 10.8.0.0/16, fromGroup: edge, via: 10.5.0.2 }
           - { to: "fd07::/16", from: "fd05::/64", type: reject, weight: 65535 }
       guarded: { inbound: actions, outbound: conditions }
       translating:
@@ -313,6 +316,7 @@ tenants:
       dedicatedHosts: true
       routedNetworks: [203.0.113.128/25]
       restrictLearners: true
+      dnsServers: [10.96.0.10]
     chains: { near: [{ sender: same-host, action: accept }, { sender: same-port, action: accept, description: hairpin }] }
     pools:
       www: { members: [10.0.1.11] }

@@ -38,6 +38,7 @@ import Topology
         ("ports/acme/web/vm2", #"{"uuid": "7f7e8a30-1111-4222-8333-000000000001"}"#, false),
         ("ports/acme/web/vm2", #"{"owner": "incus", "guest": {"id": "other", "host": "h1"}}"#, false),
         ("ports/acme/web/vm2", #"{"keep": 5}"#, false),
+        ("ports/acme/web/vm2", #"{"dnsProxy": ["192.0.2.53"]}"#, false),
         ("ports/acme/web/vm2", #"{"hostRoutes": ["10.96.0.0/12"]}"#, false),
         ("ports/acme/web/vm2", #"{"scheduledOn": "h1"}"#, false),
         ("ports/acme/web/vm2", #"{"next": {"host": "veiled-host", "interface": "a2"}}"#, false),

@@ -42,7 +42,7 @@ import Wire
                 "{ matchExpressions: [{ key: \(key), operator: NotIn, values: [a] }] }")
         }
         let (namespace, name, isDeleted) = (pick("a", "b"), pick("x", "y"), pick(true, false, false, false))
-        switch pick(0, 0, 1, 1, 2) {
+        switch pick(0, 0, 1, 1, 2, 3) {
         case 0:
             // A pod's ports never change.
             let port = pick(80, 81)
@@ -59,6 +59,16 @@ import Wire
             let spec =
                 "spec: { podSelector: \(selector("app")), policyTypes: [\(types)], ingress: [{ from: \(rule) }], egress: [{ to: \(rule) }] }"
             try cluster.set(.policy, "\(namespace)/\(name)", isDeleted ? nil : spec)
+        case 2:
+            func pods() -> String {
+                "pods: { namespaceSelector: \(selector("team")), podSelector: \(selector("app")) }"
+            }
+            let (list, peers) = pick(("ingress", "from"), ("egress", "to"))
+            let protocols = pick("", ", protocols: [{ tcp: { destinationPort: { number: 80 } } }]")
+            let rule = "action: \(pick("Accept", "Deny", "Pass")), \(peers): [{ \(pods()) }]\(protocols)"
+            let place = "tier: \(pick("Admin", "Baseline")), priority: \(pick(1, 2))"
+            let spec = "spec: { \(place), subject: { \(pods()) }, \(list): [{ \(rule) }] }"
+            try cluster.set(.clusterPolicy, namespace + name, isDeleted ? nil : spec)
         default: try cluster.set(.namespace, namespace, "metadata: { labels: { team: \(pick("a", "b")) } }")
         }
     }
@@ -101,6 +111,39 @@ import Wire
         }
         try cluster.settle()
         return cluster
+    }
+
+    private static let guardX = """
+        spec: { tier: Admin, priority: 1,
+          subject: { pods: { namespaceSelector: {}, podSelector: { matchLabels: { app: x } } } },
+          ingress: [{ action: Deny, from: [{ namespaces: {} }] }],
+          egress: [{ action: Accept, to: [{ domainNames: [a.test] }] }] }
+        """
+
+    @Test func `a leader that may not read the cluster policies leaves them in force`() throws {
+        var cluster = try threePods()
+        let before = cluster.topology
+        try cluster.set(.clusterPolicy, "guard", Self.guardX)
+        try cluster.settle()
+        #expect(closedPods(cluster) == ["x.a", "x.b"] && cluster[pod: "x.a"]?.dnsProxy.isEmpty == false)
+        cluster.changeLeader(readsClusterPolicies: false)
+        try #expect(cluster.settle().steps.count == 0)
+        // The policy has been deleted by the time that access returns.
+        cluster.translator.knowsClusterPolicies = true
+        try cluster.settle()
+        #expect(cluster.topology == before)
+    }
+
+    @Test func `cluster policies wait for the end of an upgrade, and no quota stops them`() throws {
+        var cluster = try threePods()
+        cluster.translator.format = DomainPattern.format - 1
+        try cluster.set(.clusterPolicy, "guard", Self.guardX)
+        try cluster.settle()
+        #expect(closedPods(cluster) == [] && cluster.warnings.contains { $0.contains("cluster upgrade") })
+        cluster.translator.format = DomainPattern.format
+        cluster.refuses = { $0.kind == PortGroup.kind || $0.ownName.hasPrefix("kubernetes_") }
+        try cluster.settle()
+        #expect(closedPods(cluster) == ["x.a", "x.b"])
     }
 
     private func closedPods(_ cluster: TranslatedCluster) -> Set<Substring> {

@@ -10,7 +10,7 @@ import Wire
 
 /// A translator, the resources that it was given, and a topology that is validated as the log does.
 struct TranslatedCluster {
-    enum Kind { case pod, namespace, policy, node, service, slice }
+    enum Kind { case pod, namespace, policy, clusterPolicy, node, service, slice }
 
     static let manifest = """
         hosts: { n1: { address: 192.0.2.1 }, n2: { address: 192.0.2.2 } }
@@ -63,15 +63,19 @@ struct TranslatedCluster {
         case .pod: translator.update(pod: name, value.flatMap(Pod.init))
         case .namespace: translator.update(namespace: name.name, value.map(Namespace.init))
         case .policy: translator.update(policy: name, value.map(NetworkPolicy.init))
+        case .clusterPolicy: translator.update(clusterPolicy: name.name, value.map(ClusterPolicy.init))
         case .node: translator.update(node: name.name, value.map(NodeAddresses.init))
         case .service: translator.update(service: name, value.flatMap(ServiceSpec.init))
         case .slice: translator.update(slice: name, value.flatMap(EndpointSlice.init))
         }
     }
 
-    mutating func changeLeader() {
+    mutating func changeLeader(readsClusterPolicies: Bool = true) {
         translator = Translator(tenant: "k")
-        for (kind, all) in resources { for name in all.keys { deliver(kind, name) } }
+        translator.knowsClusterPolicies = readsClusterPolicies
+        for (kind, all) in resources where kind != .clusterPolicy || readsClusterPolicies {
+            for name in all.keys { deliver(kind, name) }
+        }
     }
 
     /// Returns the topology after each transaction, and the number of objects that were translated.

@@ -10,7 +10,9 @@ let repository = "/" + #filePath.split(separator: "/").dropLast(4).joined(separa
 /// The tables of docs/reference/manifest.md come from the declarations. `make reference` writes them.
 @Suite struct ReferenceTests {
     private let roots = Dictionary(
-        uniqueKeysWithValues: ObjectKind.all.map { ($0.name, $0.type.keys) } + [("link", Link.fields.map(\.key))])
+        uniqueKeysWithValues: ObjectKind.all.map { ($0.name, $0.type.keys) } + [
+            ("link", Link.fields.map(\.key)), ("egress-ip", EgressIP.fields.map(\.key)),
+        ])
 
     /// The keys at a path such as `bridge.dhcp`.
     private func keys(at path: Substring) -> [Key] {

@@ -101,6 +101,9 @@ import Wire
         Drawings.routers
             + "\n    mirrors: { m: { from: edge, to: gre 203.0.113.9 key 1, match: [{ protocol: udp, destinationPort: 53 }] } }",
         ServiceTests.served, HairpinTests.drawing, LearnedRouteTests.drawing, IsolationTests.drawing,
+        GroupRouteTests.drawing,
+        GroupRouteTests.drawing.replacing("groups: billing }", with: "groups: billing, egress: c, dnsProxy: 8.8.8.8 }")
+            + "\n    chains: { c: [{ domains: \"*\", action: accept }, { protocol: udp, action: accept }, { action: drop }] }",
         Drawings.vlans.replacing("  v:\n", with: "  v:\n        multicast: true\n"),
         Drawings.bridge.replacing("  b:\n", with: "  b:\n        multicast: true\n"),
     ]

@@ -224,8 +224,10 @@ extension Alarm.Kind {
             state, because of a [tenant quota](manifest.md#tenant-quotas) or a [full table or queue](limits.md#per-host-limits). \
             The alarm names the tenant and the limit.
             * **Impact:** Existing connections stay open. A `selvage trace` from a port on this host shows the limit. \
-            A full flow table drops nothing, but slows the tenant's new traffic down.
-            * **Action:** Raise the quota that the alarm names, or find the source of the load with `selvage observe`.
+            A full flow table drops nothing, but slows the tenant's new traffic down. At the limit of resolved names, \
+            lookups that would open new addresses fail with SERVFAIL.
+            * **Action:** Raise the quota that the alarm names, or find the source of the load with `selvage observe`. \
+            For resolved names, shorten `timeouts.domains` or narrow the wildcards in `domains`.
             """
         case .datapath:
             """
@@ -499,8 +501,9 @@ extension Alarm.Kind {
             """
             * **Cause:** The Raft leader has failed to sync with a tenant's Kubernetes API server for 10 seconds, or \
             can't create the objects that all pods and Services need. A response over 32 MiB or a watch event over 16 \
-            MiB also fails the sync.
-            * **Impact:** Running pods and Services keep working. New pods wait.
+            MiB also fails the sync. The alarm is also raised if the leader may not read ClusterNetworkPolicies.
+            * **Impact:** Running pods and Services keep working. New pods wait. If only ClusterNetworkPolicies are \
+            refused, pods start, and the policies that were read last stay in force, but may miss new pods.
             * **Action:** Check the API server, the credentials and their permissions, or fix the reported error.
             """
         case .kubernetesNode:

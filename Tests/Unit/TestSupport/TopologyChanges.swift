@@ -81,8 +81,9 @@ package struct TopologyChanges {
                 if Bool.random(using: &random), !topology.addressGroups.isEmpty {
                     condition.destinationGroup = Match("g")
                 }
-                chain.rules.append(
-                    Rule(id: "\(id)", condition: condition, action: actions.randomElement(using: &random) ?? .drop))
+                let action = actions.randomElement(using: &random) ?? .drop
+                if action == .accept, condition.destinationGroup == nil { condition.domains = domains }
+                chain.rules.append(Rule(id: "\(id)", condition: condition, action: action))
             }
             topology.chains[chain.path] = Int.random(in: 0...4, using: &random) == 0 ? nil : chain
         case 15:
@@ -108,6 +109,8 @@ package struct TopologyChanges {
                     let names = topology.securityGroups.values.map(\.path.name).sorted()
                     if Bool.random(using: &random), let name = names.randomElement(using: &random) {
                         rule.remote = .group(name)
+                    } else if way == 1, id == 1 {
+                        rule.remote = .domains(domains)
                     }
                     rules.append(rule)
                 }
@@ -345,12 +348,18 @@ package struct TopologyChanges {
         case 10:
             if topology.ports[path]?.addresses.popLast() == nil { topology.ports[path]?.addresses = [subnet(serial)] }
         case 11:
-            topology.routers[router]?.routes.append(Route(destination: subnet(serial).network, nextHop: .blackhole))
+            var route = Route(destination: subnet(serial).network, nextHop: .blackhole)
+            if Bool.random(using: &random) { route.group = topology.portGroups.values.map(\.path.name).min() }
+            topology.routers[router]?.routes.append(route)
         default:
             guard case .exterior? = topology.ports[path]?.attachment else { return }
             let host = ["h1", "h2"].randomElement(using: &random) ?? ""
             topology.ports[path]?.attachment = .exterior(host: host, interface: "i\(serial)")
         }
+    }
+
+    private var domains: Set<DomainPattern> {
+        Set(["*.example.org", "n\(serial).test"].compactMap { try? DomainPattern(parsing: $0) })
     }
 
     private func subnet(_ serial: UInt32) -> InterfaceAddress {

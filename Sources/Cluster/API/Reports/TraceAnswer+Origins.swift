@@ -33,7 +33,7 @@ extension TraceAnswer {
                 if chain.ownership.origin?.hasPrefix("namespace:") == true {
                     direction = chain.path.name == sender?.filters.egress ? "egress" : "ingress"
                 }
-                let text = chain.isPolicyTier ? rule.tierDecision(by: policies) : rule.decision(by: policies)
+                let text = chain.isPolicyTier ? rule.tierDecision(by: policies, in: chain) : rule.decision(by: policies)
                 if let text { summary.append([direction, text]) }
             }
             origins.append(origin ?? "")
@@ -46,10 +46,10 @@ extension TraceAnswer {
 }
 
 extension Rule {
-    fileprivate func tierDecision(by policies: [String]) -> String? {
+    fileprivate func tierDecision(by policies: [String], in chain: Chain) -> String? {
         guard let policy = policies.first else { return nil }
         let verb = action == .accept ? "allowed" : action == .return ? "passed to the next tier" : "denied"
-        return "\(verb) by \(policy), rule \(id)"
+        return "\(verb) by \(policy), rule \(chain.displayName(ofRule: id))"
     }
 
     fileprivate func decision(by policies: [String]) -> String? {

@@ -139,7 +139,7 @@ struct TraceNames {
                 .notFound,
                 [
                     Problem(
-                        domain.description, "is no port, and no DNS name that \(sender.path) has resolved",
+                        domain.description, "is neither a port nor a DNS name that \(sender.path) has resolved",
                         remedy: "write an address, or trace the lookup with 'dns \(domain) to SERVER'")
                 ])
         }

@@ -56,7 +56,8 @@ struct SightingOrigins {
             let own = chain.policies(behind: rule.rule, droppedAt: stop)
             policies += own
             if chain.isPolicyTier, let policy = own.first {
-                what.policyRules = (what.policyRules ?? [:]).merging([policy: rule.rule]) { first, _ in first }
+                let name = chain.displayName(ofRule: rule.rule)
+                what.policyRules = (what.policyRules ?? [:]).merging([policy: name]) { first, _ in first }
             }
         }
         if what.from != nil, let from = fate.from {

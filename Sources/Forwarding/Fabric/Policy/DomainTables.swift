@@ -8,6 +8,7 @@ struct DomainTables: Sendable {
         /// The ID of the first rule with each pattern, for each chain and security group that has some.
         var lists: [RuleListName: [DomainPattern: String]] = [:]
         var patterns: Set<DomainPattern> = []
+        var hasChains = false
         /// See ``Topology/networksClosedToDomains(of:)``.
         var closed: AddressGroupProgram?
     }
@@ -39,7 +40,10 @@ struct DomainTables: Sendable {
         }
         for name in changed.union(networks) {
             guard var tenant = tenants[.tenant(name)] else { continue }
-            if changed.contains(name) { tenant.patterns = Set(tenant.lists.values.flatMap(\.keys)) }
+            if changed.contains(name) {
+                tenant.patterns = Set(tenant.lists.values.flatMap(\.keys))
+                tenant.hasChains = tenant.lists.keys.contains { $0.kind == .chain }
+            }
             if tenant.closed == nil || networks.contains(name) {
                 tenant.closed = AddressGroupProgram(
                     .ownNetworks(of: .tenant(name)), topology.networksClosedToDomains(of: name))
@@ -79,6 +83,12 @@ extension Fabric {
         let paths = port.security.sorted().map { DevicePath(tenant: port.path.device.tenant, name: $0) }
         let groups = paths.map { RuleListName(.securityGroup, $0) }.filter { lists[$0] != nil }
         return (groups, !groups.isEmpty && !paths.contains(where: tables.domains.openGroups.contains))
+    }
+
+    /// Whether a tenant has a chain with `domains`.
+    @inline(__always)
+    package func hasChainsWithDomains(_ tenant: Tag) -> Bool {
+        !tables.domains.tenants.isEmpty && tables.domains.tenants[tenant]?.hasChains == true
     }
 
     /// The chains of a tenant that have `domains`, in order.

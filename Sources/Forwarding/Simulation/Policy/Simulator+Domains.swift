@@ -45,6 +45,32 @@ extension Simulator {
         return names.contains(where: patterns.matches)
     }
 
+    /// Keeps a workload from opening a connection to an external address by way of a neighbor. A chain may accept whatever goes
+    /// to the neighbor's port, and the same packet to the router's MAC would then match `domains` as established. The connection
+    /// isn't needed, because port security would drop the neighbor's replies.
+    @inline(never)
+    mutating func forgetMisdirectedConnections() {
+        let sender = portRecords[Int(current.ingressPort)]
+        guard !sender.isRouter, verdict.connections.contains(where: \.isNew), case let address = original.ipDestination,
+            !fabric.isOnLink(address, sender.record), !fabric.isClosedToDomains(address, of: sender.tenant)
+        else { return }
+        if let delivery = soleDelivery, mayReply(to: delivery) { return }
+        for index in verdict.connections.indices where verdict.connections[index].isNew {
+            current.unvouched |= 1 << UInt64(index)
+        }
+    }
+
+    /// Whether port security lets a packet's receiver reply from the packet's destination.
+    mutating func mayReply(to delivery: Delivery) -> Bool {
+        let port = portRecords[Int(delivery.port.value)]
+        return port.sentChain < 0 || port.addressCount + port.allowedCount == 0 || hasDestination(delivery)
+    }
+
+    mutating func hasDestination(_ delivery: Delivery) -> Bool {
+        mayUse(delivery.key.ipDestination, portRecords[Int(delivery.port.value)])
+            || has(delivery.key.ipDestination, delivery.port)
+    }
+
     /// The work of matching one name, in the unit of ``SimulationLimits/ruleSteps``.
     private static let stepsPerName = 16
 
@@ -65,7 +91,7 @@ extension Simulator {
         if !names.isEmpty { noteOnce("\(original.ipDestination) was resolved for \(names.joined(separator: ", "))") }
     }
 
-    private mutating func noteOnce(_ text: String) {
-        if !verdict.trace.contains(where: { $0.text == text }) { note("dns", Int(current.ingressPort), text) }
+    mutating func noteOnce(_ text: String, stage: String = "dns") {
+        if !verdict.trace.contains(where: { $0.text == text }) { note(stage, Int(current.ingressPort), text) }
     }
 }

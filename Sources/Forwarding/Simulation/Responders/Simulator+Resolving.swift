@@ -64,7 +64,11 @@ extension Simulator {
             let before = (verdict: verdict, current: current, key: key, assumed: assumed.take())
             enterBehindServices(index, port, device, packet)
             assumed = before.assumed
-            guard !verdict.outputs.isEmpty else { return true }
+            // The workload chooses the MAC, so it could address a neighbor whom its rules allow.
+            guard let delivery = soleDelivery,
+                delivery.key.etherDestination != before.key.etherDestination || hasDestination(delivery)
+                    || portRecords[Int(delivery.port.value)].side >= .unknown && mayReply(to: delivery)
+            else { return true }
             let trace = verdict.trace
             (verdict, current, key, written) = (before.verdict, before.current, before.key, FlowMask())
             verdict.trace = trace.filter { $0.stage != "out" }
@@ -97,7 +101,8 @@ extension Simulator {
         let answers: [(answer: ResolvedName.Answer, ttl: UInt32)] =
             resolution.addresses.map { (.address($0.address), $0.ttl) }
             + resolution.aliases.filter { Self.isStorable($0.name) }.map { (.alias($0.name), $0.ttl) }
-        for (answer, ttl) in answers {
+        let isMatched = names.contains { $0.pattern != nil }
+        for (answer, ttl) in answers.prefix(isMatched ? .max : Self.unmatchedAnswersPerReply) {
             let known = state.names(of: answer, at: port)
             for (name, pattern) in names {
                 let fits = known.contains(name) || known.count < ResolvedName.namesPerAnswer && Self.isStorable(name)
@@ -109,6 +114,9 @@ extension Simulator {
         }
         return true
     }
+
+    /// Limits the work for names that no rule needs, which every tenant resolves.
+    private static let unmatchedAnswersPerReply = 64
 
     /// Escapes can make a name four times as long as it is in a message.
     private static func isStorable(_ name: String) -> Bool { name.utf8.count <= DomainPattern.maxLength }

@@ -22,6 +22,7 @@ package final class Informer<Object: Sendable & Equatable>: Sendable {
     /// The collection with the start of its query, as it was located for the last list.
     private let path = Mutex("")
     private let lastRefusal = Mutex<String?>(nil)
+    private let hasAnswer = Atomic(false)
     private let onChange: @Sendable () -> Void
     private let state: Mutex<ListWatch<Object>>
     private let lastFailure: Mutex<String?>
@@ -50,6 +51,8 @@ package final class Informer<Object: Sendable & Equatable>: Sendable {
 
     /// Why an optional collection can't be read, although it exists.
     package var refusal: String? { lastRefusal.withLock { $0 } }
+    /// Whether access has been refused from the start, so that the empty copy says nothing about the collection.
+    package var isUnknown: Bool { refusal != nil && !hasAnswer.load(ordering: .sequentiallyConsistent) }
     package var hasListed: Bool { state.withLock { $0.hasListed } }
     package var objects: [ResourceName: Object] { state.withLock { $0.objects } }
     /// Why the copy may be outdated; `nil` while the collection is listed and watched.
@@ -73,7 +76,9 @@ package final class Informer<Object: Sendable & Equatable>: Sendable {
                     }
                     try await list(continuing: token, limit: &limit)
                     continue
-                case .watch(let version): try await watch(from: version)
+                case .watch(let version):
+                    noteAnswer()
+                    try await watch(from: version)
                 }
             } catch {
                 if Task.isCancelled { return }
@@ -105,9 +110,15 @@ package final class Informer<Object: Sendable & Equatable>: Sendable {
 
     /// Counts an optional collection as listed: as empty, or after a refusal as it was.
     private func settle(refusal: String?) {
-        let hasChanged = state.withLock { $0.settle(isEmpty: refusal == nil) }
-        if lastRefusal.withLock({ exchange(&$0, with: refusal) }) != refusal || hasChanged { onChange() }
+        // The refusal must be visible before the collection counts as listed.
+        let isNews = lastRefusal.withLock { exchange(&$0, with: refusal) } != refusal
+        if state.withLock({ $0.settle(isEmpty: refusal == nil) }) || isNews { onChange() }
+        if refusal == nil { noteAnswer() }
         report(nil)
+    }
+
+    private func noteAnswer() {
+        if !hasAnswer.exchange(true, ordering: .sequentiallyConsistent) { onChange() }
     }
 
     private func list(continuing token: String?, limit: inout Int) async throws {

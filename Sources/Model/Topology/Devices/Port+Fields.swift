@@ -155,7 +155,7 @@ extension Port: OwnableObject {
             "Bridge ports: DNS servers that the host queries for the workload, so that `domains` apply; 8 at most",
             get: \.dnsProxy, set: { $0.dnsProxy = $1 }
         )
-        .only(if: \.isOfBridge).changed(by: .operators).since(DomainPattern.format),
+        .only(if: \.isOfBridge).excludes("services").changed(by: .operators).since(DomainPattern.format),
         Field(
             "owner", .optional(.name), "Program that manages the object. Kept until set to `none`", get: \.owner,
             set: { $0.owner = $1 }

@@ -86,7 +86,7 @@ final class HostService: NodeService {
                 }
                 replica.alarms.raise(Alarm(.host, about: "saved", saved.cause, remedy: saved.remedy))
             },
-            Controller("host-addresses", every: .seconds(2)) { [self] _ in if hasEgress { await others.ask() } },
+            Controller("host-addresses", every: .seconds(2)) { [self] _ in await askForAddresses() },
         ]
     }
 
@@ -102,6 +102,13 @@ final class HostService: NodeService {
     }
 
     private var hasEgress: Bool { replica.state.topology.routers.values.contains { $0.outside == .hosts } }
+
+    private func askForAddresses() async {
+        guard hasEgress || agent.needsHostAddresses else { return }
+        await others.ask()
+        // With host egress, each round passes them on.
+        if !hasEgress { agent.hostAddresses.withLock { $0 = others.addresses } }
+    }
 
     // MARK: - Requests
 

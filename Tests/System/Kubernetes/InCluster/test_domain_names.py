@@ -68,7 +68,6 @@ class AllowList:
 
 
 def test_cluster_dns(k):
-    # A new pod, because a port that knows 16 names for an address stores only patterns, which `trace` doesn't find.
     c, d = k.pods("cd")
     b = k.pod(c.node)
     k.label(b, {"name": b.name})

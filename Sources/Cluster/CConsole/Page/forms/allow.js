@@ -29,7 +29,9 @@ function groupRule(inputs, { list, objects, protocol, port, icmpType, isQuery })
         : ["destination", "Destination: addresses, networks, DNS names or a group"];
     const groups = live("security-groups", { tenant: tenantOf(objects[0]), stale: true, limit: 5000 }).value?.items;
     const peer = remote(inputs.get(end), groups?.map(({ name }) => lastPart(name)));
-    const hasDomains = groups?.some(({ name, out }) => objects.includes(name) && out?.some(({ match }) => match?.domains));
+    const hasDomains = groups?.some(({ name, out }) =>
+        objects.includes(name) && out?.some(({ match }) => match?.domains)
+    );
     const fields = [
         inputs.choice("group", `Add an ${list}bound rule to the group`, objects),
         inputs.text(end, label, { placeholder: "anyone" }),
@@ -37,7 +39,9 @@ function groupRule(inputs, { list, objects, protocol, port, icmpType, isQuery })
         isQuery && inputs.text("port", "TCP ports", { required: true }),
         "domains" in peer && groups && !hasDomains && domainsWarning(),
     ];
-    const service = isQuery ? { protocol: "tcp", port: splitList(inputs.get("port")) } : { protocol, port, icmp: icmpType };
+    const service = isQuery
+        ? { protocol: "tcp", port: splitList(inputs.get("port")) }
+        : { protocol, port, icmp: icmpType };
     const rule = { id: inputs.get("id") || undefined, ...service, ...peer };
     if (isQuery && !inputs.get("port")) return { fields, edits: [] };
     return {

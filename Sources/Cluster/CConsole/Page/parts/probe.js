@@ -49,5 +49,7 @@ export function probeOf({ host, from, source, destination, vipOrigin, protocol =
  * @param {Packets} packets
  */
 export function policiesOf({ policies, policyRules }) {
-    return policies?.map((policy) => policyRules?.[policy] ? `${policy} rule ${policyRules[policy]}` : policy).join(", ");
+    return policies?.map((policy) => policyRules?.[policy] ? `${policy} rule ${policyRules[policy]}` : policy).join(
+        ", ",
+    );
 }
