@@ -17,6 +17,7 @@ from connections import connections
 from gateways import equal_routes, throughput, uplinks
 from snat import snat
 from conntrackd import Conntrackd
+from domains import domains, kernel_domains
 from editing import editing
 from encrypted import encrypted
 from etcd import Etcd
@@ -493,7 +494,7 @@ def guest(options, part, seconds):
     uml = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../System/Kernel/uml")
     command = [uml, "-t", str(seconds), sys.executable, os.path.abspath(__file__), options.selvage, options.tool, "--lane", "kernel",
                "--only", part, "--output", "/dev/null", "--seconds", str(options.seconds), "--runs", str(options.runs), "--before", options.before]
-    if part in ("kernel-balancing", "kernel-snat", "kernel-ecmp", "kernel-uplinks", "kernel-throughput", "kernel-kubernetes"):
+    if part in ("kernel-balancing", "kernel-snat", "kernel-ecmp", "kernel-uplinks", "kernel-throughput", "kernel-kubernetes", "kernel-domains"):
         command = ["timeout", str(seconds), os.path.join(os.path.dirname(uml), "../Guests/run.sh"), options.selvage, "bench", part, options.tool, options.before]
     process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, errors="replace")
     failures = len(harness.FAILURES)
@@ -529,10 +530,11 @@ def kernel_kubernetes(options, work):
 # In the order in which they run. Those of the kernel lane run in a guest each, for so many seconds at most.
 PARTS = {"simulate": simulate, "state": state, "userspace": userspace, "hosts": hosts, "connections": connections, "encrypted": encrypted,
          "outside": outside, "agreement": agreement, "convergence": convergence, "migration": migration, "capacity": capacity,
-         "reach": reach, "editing": editing, "kubernetes": kubernetes}
+         "reach": reach, "editing": editing, "kubernetes": kubernetes, "domains": domains}
 KERNEL_PARTS = {"kernel": (kernel, 600), "kernel-hosts": (kernel_hosts, 600), "kernel-connections": (kernel_connections, 600),
                 "kernel-balancing": (kernel_balancing, 2400), "kernel-uplinks": (uplinks, 1200), "kernel-throughput": (throughput, 2400),
-                "kernel-snat": (snat, 2400), "kernel-ecmp": (equal_routes, 1200), "kernel-kubernetes": (kernel_kubernetes, 2400)}
+                "kernel-snat": (snat, 2400), "kernel-ecmp": (equal_routes, 1200), "kernel-kubernetes": (kernel_kubernetes, 2400),
+                "kernel-domains": (kernel_domains, 1200)}
 
 
 def main():

@@ -8,13 +8,13 @@ from harness import attempt, result, run, tcp
 TURNS = 3
 
 
-def compare(name, unit, turns):
+def compare(name, unit, turns, prefix="kernel.icount"):
     """`turns` maps each system's name to a function of the turn. Ours is first, and the first turn only warms up."""
     with attempt(name):
         rows = [[take(turn) for take in turns.values()] for turn in range(1 + TURNS)][1:]
         ours, *peers = zip(turns, map(median, zip(*rows, strict=True)), strict=True)
         ratios = [round(row[0] / row[1], 3) for row in rows]
-        result(f"kernel.icount.{name}", ours[1], unit, others=peers, lowest_ratio=min(ratios), highest_ratio=max(ratios))
+        result(f"{prefix}.{name}", ours[1], unit, others=peers, lowest_ratio=min(ratios), highest_ratio=max(ratios))
 
 
 def compare_streams(name, paths, mtu=1450, counts=(1, 8)):
