@@ -11,7 +11,18 @@ from pathlib import Path
 
 from cluster import SLOWNESS, Refused
 from harness.dns import NXDOMAIN, SERVFAIL, Resolver, lookup
-from harness.lan import FAR, ROUTER, answers, ask, connect, host_address, say, serve, sh, socket_at
+from harness.lan import (
+    FAR,
+    ROUTER,
+    answers,
+    ask,
+    connect,
+    host_address,
+    say,
+    serve,
+    sh,
+    socket_at,
+)
 from harness.shop import TCP, UDP, VIP, VM, address, report, restart, subnets, upcalls
 from harness.waiting import wait_until
 from pytest import fixture, mark, param, raises
