@@ -57,9 +57,10 @@ def domains(options, work, datapath="userspace", prefix="hosts"):
     if options.before:
         rules.append(("before", options.before, by_address))
     systems = [start(Firewall(f"{work}/domains", binary, datapath, name), rule) for name, binary, rule in rules]
+    lookups(systems[0], "www.example.org", 0)
+    compare("domains.connections", "1/s", {system.name: partial(exchanges, system) for system in systems}, prefix)
     for name, pattern in ("cached", "www.example.org"), ("forwarded", "n{}.tTURN.example.org"):
         compare(f"domains.lookup.{name}", "us", {system.name: partial(lookups, system, pattern) for system in systems}, prefix)
-    compare("domains.connections", "1/s", {system.name: partial(exchanges, system) for system in systems}, prefix)
 
 
 kernel_domains = partial(domains, datapath="kernel", prefix="kernel.icount")

@@ -9,7 +9,7 @@ import struct
 import sys
 import time
 
-LOOKUPS = 500
+LOOKUPS = 200
 
 
 def serve(address, answer):

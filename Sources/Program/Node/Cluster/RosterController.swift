@@ -7,7 +7,7 @@ import TLS
 import Topology
 
 /// Gets a voter's ``Roster`` while this node has no leader. The leader may have joined or been promoted in log entries that
-/// this node lacks, and that it wouldn't accept from a stranger.
+/// this node lacks, and that it wouldn't accept from an unknown node.
 struct RosterController: NodeService {
     let replica: Replica
     let rpc: PeerClient
