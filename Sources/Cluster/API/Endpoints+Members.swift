@@ -27,6 +27,9 @@ struct MemberEndpoints {
                         .init("reason", .string(), "The result of the latest health checks."),
                         .init("since", .string(), "When the member's health last changed."),
                         .init("connections", .integer(0...Int.max), required: true, "Number of connections."),
+                        .init(
+                            "isDrained", .boolean,
+                            "Set if the member's host is drained, so that other members are preferred."),
                     ])), required: true, "The member's health, by router."),
         ])
 

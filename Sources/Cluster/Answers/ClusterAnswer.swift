@@ -115,6 +115,8 @@ package struct NodeAnswer: Codable, Sendable {
     package var gossip: String?
     /// Seconds since the last change of `gossip`.
     package var gossipSeconds: Double?
+    /// Set if the node's host is drained.
+    package var isDrained: Bool?
 
     package init(
         name: String, id: String, role: String, wanted: String, isLeader: Bool, status: String, peerAddress: String,

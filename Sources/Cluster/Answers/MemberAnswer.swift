@@ -13,6 +13,8 @@ package struct MemberAnswer: Codable, Sendable, Equatable {
         /// The time of the last change of health.
         package var since: String?
         package var connections: Int
+        /// Set if the member's host is drained. The member then gets new connections only if no other member can.
+        package var isDrained: Bool?
 
         package init(router: String, health: String, reason: String?, since: String?, connections: Int) {
             self.router = router

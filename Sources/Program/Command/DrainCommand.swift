@@ -18,7 +18,8 @@ struct DrainCommand: ReportingCommand {
                 selvage drain h2 --dry-run
                 selvage drain h2
 
-            Exits with status 0 if the host is safe to stop, and 1 if stopping it would interrupt anything.
+            Exits with status 0 if the host is safe to stop, and 1 if stopping it would interrupt anything. Other \
+            drained hosts count as stopped.
             """)
     @OptionGroup var output: OutputOptions
     @Argument(help: "The host to drain.", completion: .hosts) var host: String
@@ -33,6 +34,7 @@ struct DrainCommand: ReportingCommand {
         var remaining: [HostRoles.Role]
         var workloads: [String]
         var losesQuorum: Bool
+        var drainedVoters: [String]
         var isSafeToStop: Bool
     }
 
@@ -56,16 +58,14 @@ struct DrainCommand: ReportingCommand {
         }
         var after = before
         if dryRun { after.roles.removeAll(where: \.canMove) } else { after = try await awaitHandOver() }
-        let cluster = try await settledCluster()
-        let voters = cluster.nodes.filter { $0.role == "voter" }
-        let losesQuorum = cluster.failureTolerance == 0 && voters.contains { $0.name == host }
+        let quorum = QuorumForecast(stopping: host, in: try await settledCluster())
         let outcome = Outcome(
             host: host,
             moved: before.roles.filter { role in !after.roles.contains { ($0.kind, $0.name) == (role.kind, role.name) }
             },
-            remaining: after.roles, workloads: after.workloads, losesQuorum: losesQuorum,
-            // Fewer than three voters never have one to spare.
-            isSafeToStop: after.roles.isEmpty && after.workloads.isEmpty && !(losesQuorum && voters.count >= 3))
+            remaining: after.roles, workloads: after.workloads, losesQuorum: quorum.losesQuorum,
+            drainedVoters: quorum.drainedVoters,
+            isSafeToStop: after.roles.isEmpty && after.workloads.isEmpty && quorum.isSafe)
         try output.show(outcome) { show(outcome) }
         if !outcome.isSafeToStop { throw ExitCode(ExitStatus.failed) }
     }
@@ -75,7 +75,7 @@ struct DrainCommand: ReportingCommand {
         let deadline = ContinuousClock.now + (dryRun ? .zero : .seconds(2))
         while true {
             let cluster: ClusterAnswer = try await client.value("GET", "/v1/cluster")
-            if cluster.failureTolerance > 0 || cluster.nodes.count < 3 || .now >= deadline { return cluster }
+            if QuorumForecast(stopping: host, in: cluster).isSafe || .now >= deadline { return cluster }
             try await Task.sleep(for: .milliseconds(100))
         }
     }
@@ -109,7 +109,14 @@ struct DrainCommand: ReportingCommand {
         if !outcome.workloads.isEmpty {
             print("remains: workloads \(output.brevity.list(outcome.workloads)): migrate or stop them")
         }
-        if outcome.losesQuorum { print("quorum: while \(host) is stopped, the cluster accepts no changes") }
+        if outcome.losesQuorum, let other = outcome.drainedVoters.first {
+            let hosts = (outcome.drainedVoters + [host]).joined(separator: " and ")
+            print(
+                "quorum: \(other) is drained too, and while \(hosts) are stopped, the cluster accepts no changes; "
+                    + "finish that maintenance first: selvage undrain \(other)")
+        } else if outcome.losesQuorum {
+            print("quorum: while \(host) is stopped, the cluster accepts no changes")
+        }
         let verdict = (dryRun ? "would" : "is") + (outcome.isSafeToStop ? "" : " not") + (dryRun ? " be" : "")
         print("\(host) \(verdict) safe to stop" + (dryRun ? "" : "; after the maintenance: selvage undrain \(host)"))
     }

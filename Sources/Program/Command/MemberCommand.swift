@@ -18,7 +18,8 @@ struct MemberCommand: ReportingCommand {
             member terminates its connections.
 
             CONFIGURED is the state set with --state, and HEALTH is the health check result. A member receives new \
-            connections only while CONFIGURED is up and HEALTH isn't down.
+            connections only while CONFIGURED is up and HEALTH isn't down. HEALTH is drained while the member's host \
+            is drained; such a member receives new connections only if no other member can.
 
                 selvage member
                 selvage member shop/www
@@ -123,17 +124,21 @@ struct MemberCommand: ReportingCommand {
             return [known + ["", "", "no router sends it connections", "", "", one.workload ?? ""]]
         }
         return one.views.map {
-            known + [$0.router, $0.health, $0.reason ?? "", $0.since ?? "", "\($0.connections)", one.workload ?? ""]
+            let health = $0.isDrained == true ? "drained" : $0.health
+            return known + [
+                $0.router, health, $0.reason ?? "", $0.since ?? "", "\($0.connections)", one.workload ?? "",
+            ]
         }
     }
 
     /// Summarizes how many members accept new clients.
     static func summary(_ members: [MemberAnswer]) -> String {
-        let serving = members.count { one in
+        let serving = members.filter { one in
             (one.member["state"]?.text ?? "up") == "up" && one.member["weight"] != .integer(0)
                 && one.views.contains { $0.health != "down" }
         }
-        return "New connections go to \(serving) of \(members.count) members."
+        let preferred = serving.count { $0.views.contains { $0.health != "down" && $0.isDrained != true } }
+        return "New connections go to \(preferred > 0 ? preferred : serving.count) of \(members.count) members."
     }
 
     private func change(_ member: String, of pool: String) async throws {

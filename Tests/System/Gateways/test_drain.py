@@ -6,7 +6,7 @@ import subprocess
 import threading
 import time
 from contextlib import contextmanager
-from itertools import pairwise
+from itertools import pairwise, permutations
 from pathlib import Path
 
 import psutil
@@ -312,3 +312,25 @@ def test_a_reboot_moves_a_vip_no_slower_than_keepalived(lan, work):
             daemon.wait()
     print(f"longest silence: Selvage {ours[0]:.2f} s, keepalived {theirs[0]:.2f} s")
     assert ours[0] <= bound(theirs[0], 5 * SLOWNESS)
+
+
+def test_hosts_that_were_called_safe_can_all_stop_in_any_order_of_drains(lan):
+    lan.build(3)
+    members = [VM(lan, f"member{number}", f"n{number}", 3, 10 + number, security="web") for number in (1, 2)]
+    publish_on_lan(lan, members, ["n1", "n2"])
+    drain(lan, "n2")
+    header, *hosts = lan.ask("n1", "get", "hosts").splitlines()
+    assert [row.split()[0] for row in hosts if row[header.index("DRAINED"):].startswith(("true", "yes"))] == ["n2"], hosts
+    assert {node["name"] for node in lan.get("n1", "/v1/cluster")[1]["nodes"] if node.get("isDrained")} == {"n2"}
+    rows = lan.ask("n1", "member", "web/www").splitlines()[1:]
+    assert ["drained" in row.split()[:5] for row in rows] == [False, True], rows
+    lan.ask("n1", "undrain", "n2")
+    for vm in members:
+        lan.ask("n1", "unbind", f"web/b3/{vm.name}", "--wait")
+
+    for order in permutations(["n1", "n2", "n3"], 2):
+        first, second = (drain(lan, host) for host in order)
+        assert first["isSafeToStop"] and not first["remaining"], (order, first)
+        assert not second["isSafeToStop"] and second["drainedVoters"] == [order[0]], (order, second)
+        for host in order:
+            lan.ask("n1", "undrain", host)

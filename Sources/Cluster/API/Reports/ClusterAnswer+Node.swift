@@ -14,7 +14,9 @@ extension ClusterAnswer {
     ) {
         let leader = status.agreement.leader
         let nodes = state.nodes.values.sorted { $0.name < $1.name }.map { node in
-            NodeAnswer(node, status, membership, known?[node.id.description], hasKnowledge: known != nil)
+            var answer = NodeAnswer(node, status, membership, known?[node.id.description], hasKnowledge: known != nil)
+            if state.topology.isDrained(node.name) { answer.isDrained = true }
+            return answer
         }
         var alive = Set(nodes.filter { $0.status != "down" }.map(\.id))
         alive.subtract(status.shortfalls.map(\.node.description))

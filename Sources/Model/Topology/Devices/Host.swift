@@ -30,7 +30,9 @@ package struct Host: Sendable, Equatable {
 
 extension Host: OperatorObject {
     package static let kind = ObjectKind(Self.self, code: 4, "host", .plain, rank: 2, table: .init(\.hosts, by: \.name))
-    package static let columns = [Column("tunnelAddresses", title: "TUNNEL ADDRESSES"), Column("rate")]
+    package static let columns = [
+        Column("tunnelAddresses", title: "TUNNEL ADDRESSES"), Column("rate"), Column("drained"),
+    ]
     package static let fields: [Field] = [
         Field("zones", \.tunnelAddresses, .dictionary(.name, address), "Tunnel address in each zone")
             .inAPI("tunnelAddresses").written { $1 == .api || !$0.hasOnlyDefaultZone }

@@ -64,10 +64,16 @@ extension NodeReports {
                 router: router.path.description, health: "down", reason: reason,
                 since: since, connections: connections)
         }
-        return MemberAnswer.View(
+        var view = MemberAnswer.View(
             router: router.path.description, health: known.map { $0.isUp ? "up" : "down" } ?? "unknown",
             reason: known?.reason ?? (pool.monitor == nil ? "not checked" : nil),
             since: known.map { rfc3339(Int64($0.since / 1000)) }, connections: connections)
+        let drained = Set(agent.topology.hosts.values.filter(\.isDrained).map(\.name))
+        if known?.isUp != false, let host = agent.host(of: member, behind: router.path, among: drained) {
+            view.isDrained = true
+            view.reason = "its host \(host) is drained"
+        }
+        return view
     }
 
     /// Adds the health of checked members to the metrics.

@@ -30,9 +30,10 @@ function row(pool, { member, workload, selector, views }) {
         await change("pools", pool, { members });
         return `${nameOf(member)} receives ${isInUse ? "no new connections" : "connections again"}.`;
     }
-    const worst = views.find((view) => view.health === "down") ?? views.find((view) => view.health === "up");
+    const worst = views.find((view) => view.health === "down") ??
+        views.find((view) => view.health === "up" || view.isDrained);
     const sign = isInUse
-        ? state(worst?.health ?? "not checked")
+        ? state(worst?.isDrained ? "drained" : worst?.health ?? "not checked")
         : state("disabled", member.state === "drain" ? "draining" : "disabled");
     const connections = counted(views.reduce((sum, view) => sum + view.connections, 0), "connection");
     const words = h(
@@ -43,7 +44,7 @@ function row(pool, { member, workload, selector, views }) {
         sign,
         small(`weight ${member.weight} · ${connections}`),
         workload && small(workload),
-        worst?.reason && small(`health check: ${worst.reason}`),
+        worst?.reason && small(worst.isDrained ? worst.reason : `health check: ${worst.reason}`),
     );
     return h(
         "li.spread",

@@ -16,6 +16,9 @@ import { openDialog } from "./dialog.js";
 function progress({ name, drained }, { roles, workloads }) {
     const cluster = live("cluster", {}, 3).value;
     const isVoter = cluster?.nodes.some((node) => node.name === name && node.role === "voter");
+    const others = (cluster?.nodes ?? [])
+        .filter((node) => node.role === "voter" && node.isDrained && node.status !== "down" && node.name !== name)
+        .map((node) => node.name);
     const rows = roles.map(({ kind, name, canMove }) => [
         `${kind} ${name}`,
         canMove ? state("moving", drained ? "moving" : "will move") : state("down", "no other host can take over"),
@@ -29,8 +32,13 @@ function progress({ name, drained }, { roles, workloads }) {
                 workloads.slice(0, 10).join(", ")
             }`,
         ),
-        isVoter && !cluster?.failureTolerance &&
-        callout("warn", `While ${name} is stopped, the cluster accepts no changes.`),
+        isVoter && (cluster?.failureTolerance ?? 0) <= others.length &&
+        callout(
+            "warn",
+            others.length
+                ? `Already drained: ${others.join(", ")}. While ${name} is stopped too, the cluster accepts no changes.`
+                : `While ${name} is stopped, the cluster accepts no changes.`,
+        ),
         drained && !roles.length && !workloads.length && callout("good", `${name} carries no traffic now.`),
     ];
 }
