@@ -12,6 +12,8 @@ struct FlowAccount {
     var tally: Tally
     /// See ``TrafficPattern/isOngoing``.
     var isOngoing: Bool
+    /// Whether the packets pass without connection tracking. Only the flow's first packet then tells their client and service.
+    var isUntracked: Bool
     /// The resolved names that the flow's new connections renew; 0: none. An optional would take another word in each flow.
     var namesTag = Tag(bits: 0)
 }
@@ -27,12 +29,14 @@ extension PacketThread {
         if case .lookUp? = simulator.verdict.tracking?.atSender { return nil }
         let isTranslated = simulator.isSourceTranslated
         let hasState = !simulator.verdict.connections.isEmpty || !simulator.verdict.translations.isEmpty
+        let isUntracked = simulator.verdict.drop == nil && simulator.verdict.tracking == nil && !hasState
         let continues =
             simulator.verdict.tracking?.role ?? .opening != .opening
             || key.tcpFlags & mask.bits.tcpFlags & TCPFlags.ack != 0 || hasState && !simulator.verdict.beginsConnection
+            || isUntracked && key.looksLikeReply
         var account = FlowAccount(
             tally: counts.tally(of: simulator.verdict, from: from, isSourceTranslated: isTranslated, epoch.fabric),
-            isOngoing: simulator.verdict.drop == nil && continues)
+            isOngoing: simulator.verdict.drop == nil && continues, isUntracked: isUntracked)
         if let tag = simulator.verdict.namesTag, simulator.verdict.drop == nil { account.namesTag = tag }
         return account
     }
@@ -101,7 +105,7 @@ extension PacketThread {
         }
         let fate = account.tally.fate
         guard let sender = account.tally.sender, Self.isWorthLogging(key, fate.drop) else { return }
-        var pattern = TrafficPattern(key, mask, isOngoing: account.isOngoing)
+        var pattern = TrafficPattern(key, mask, isOngoing: account.isOngoing, isUntracked: account.isUntracked)
         pattern.blockedName = blockedName
         trafficLog.add(amount, pattern, fate, from: sender, now: now)
     }

@@ -20,7 +20,8 @@ package struct TrafficPattern: Hashable, Sendable {
 }
 
 extension TrafficPattern {
-    init(_ key: FlowKey, _ mask: FlowMask, isOngoing: Bool) {
+    /// - Parameter isUntracked: whether the protocol and port of the key stand for those of all packets of its flow.
+    init(_ key: FlowKey, _ mask: FlowMask, isOngoing: Bool, isUntracked: Bool = false) {
         self.init(etherType: key.etherType, isOngoing: isOngoing)
         guard !isOngoing, [EtherType.ipv4, EtherType.ipv6, EtherType.arp].contains(key.etherType) else { return }
         func isWhole(_ bits: (UInt64, UInt64)) -> Bool {
@@ -28,10 +29,14 @@ extension TrafficPattern {
         }
         if isWhole(mask.bits.ipSourceWords) { source = key.ipSource }
         if isWhole(mask.bits.ipDestinationWords) { destination = key.ipDestination }
-        guard key.etherType != EtherType.arp, mask.includes(.ipProtocol) else { return }
+        guard key.etherType != EtherType.arp, mask.includes(.ipProtocol) || isUntracked && key.ipProtocol != 0 else {
+            return
+        }
         ipProtocol = key.ipProtocol
         let hasPorts = [IPProtocol.tcp, IPProtocol.udp, IPProtocol.sctp].contains(key.ipProtocol)
-        if hasPorts, mask.bits.destinationPort == .max, key.ipFragment != FragmentKind.later {
+        if hasPorts, mask.bits.destinationPort == .max || isUntracked && key.destinationPort != 0,
+            key.ipFragment != FragmentKind.later
+        {
             port = key.destinationPort
         }
     }
