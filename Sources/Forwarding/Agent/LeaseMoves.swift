@@ -41,9 +41,11 @@ package struct LeaseMoves {
                 old.tunnelKey == new.tunnelKey || old.mac == new.mac
             else {
                 if let old, old.container == nil {
-                    moves.append(Move(from: tag, to: old.parkedLeases, isReused: change.after != nil))
+                    moves.append(Move(from: tag, to: old.leasesAfterDeletion, isReused: change.after != nil))
                 }
-                if let new, new.container == nil { moves.append(Move(from: new.parkedLeases, to: tag)) }
+                if let new, new.container == nil, new.host != nil {
+                    moves.append(Move(from: new.leasesAfterDeletion, to: tag))
+                }
                 continue
             }
             for family in [AddressFamily.ipv4, .ipv6]
@@ -99,4 +101,9 @@ extension Port {
 
     /// Stands for the port in its parked leases.
     package var parkedLeases: Tag { Tag(bits: mix(stableHash(originalPath), mac.bits | 1 << 60)) }
+
+    /// The same for a deleted port. An undo restores its binding, which a new port of the same name lacks.
+    fileprivate var leasesAfterDeletion: Tag {
+        Tag(bits: mix(parkedLeases.bits, stableHash("\(host ?? "") \(interface ?? "")")))
+    }
 }

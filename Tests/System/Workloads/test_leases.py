@@ -107,3 +107,24 @@ def test_a_restored_cluster_offers_no_address_in_use(lan, work):
         vm.lease()
     assert len({vm.addresses[4] for vm in vms}) == len(vms)
     wait_until(lambda: lan.ask("n1", "status", "--strict"), "a healthy cluster", 30 * SLOWNESS)
+
+
+def test_a_new_port_does_not_inherit_the_lease_of_a_deleted_namesake(lan):
+    lan.build(2)
+    old, new = VM(lan, "till", "n2", 1, 30, leased=True), VM(lan, "next", "n2", 1, 31, leased=True)
+    # Without a configured MAC or a group, both ports are alike but for their binding.
+    lan.apply({"tenants": {"shop": {"bridges": {"b1": {
+        "subnet": f"{address(1, 0)}/24", "dhcp": {"range": f"{address(1, 100)}-{address(1, 199)}"}, "ports": {"till": {"host": "n2", "interface": old.interface}}}},
+        "routers": {"gw": {"links": ["b1"]}}}}})
+    old.lease()
+    lan.ask("n1", "delete", "port", "till", "--wait")
+    lan.ask("n1", "undo", "--wait")
+    wait_until(lambda: old.addresses[4] in addresses(lan, "till"), "the lease after the undo", 10 * SLOWNESS)
+
+    lan.ask("n1", "delete", "port", "till", "--wait")
+    lan.ask("n1", "create", "port", "shop/b1/till", "--wait")
+    lan.ask("n1", "set", "port", "till", "host=n2", f"interface={new.interface}", "--wait")
+    new.lease()
+    wait_until(lambda: new.addresses[4] in addresses(lan, "till"), "the new lease", 10 * SLOWNESS)
+    assert old.addresses[4] not in addresses(lan, "till")
+    assert [line for line in lan.ask("n1", "get", "leases").splitlines() if old.addresses[4] in line and "till" in line] == []
