@@ -44,7 +44,12 @@ package final class YAMLReader {
             return try Array(text.utf8).withUnsafeBufferPointer { bytes throws(Failure) in
                 try YAMLReader(bytes, limit: isBounded ? ManifestLimits.nodes : .max).documents()
             }
-        } catch { throw ManifestError(file: file, items: [error]).explained(by: text) }
+        } catch {
+            if let joined = SurrogatePairs.joined(inJSONOf: text) {
+                return try parse(joined, file: file, isBounded: isBounded)
+            }
+            throw ManifestError(file: file, items: [error]).explained(by: text)
+        }
     }
 
     private func documents() throws(Failure) -> Value {
@@ -182,7 +187,12 @@ package final class YAMLReader {
             return Failure(
                 "the file is not text: \(problem)", "save it as plain text in UTF-8", at: .init(line: line, column: 1))
         }
-        // libyaml has no error code for this.
+        // libyaml has no error codes for these.
+        if problem.contains("invalid Unicode character escape") {
+            return Failure(
+                "this escape is half of a surrogate pair, or no character",
+                "write the character itself, or \\U and eight digits", at: .init(parser.pointee.problem_mark))
+        }
         let isTooDeep = problem.lowercased().contains("maximum nesting")
         var failure = Failure(
             isTooDeep ? "lists and mappings are nested too deeply" : "not YAML: \(problem)",
