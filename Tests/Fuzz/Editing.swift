@@ -11,6 +11,9 @@ private let scene = (try? draw(Drawings.routers)) ?? Topology()
 /// A text as a fragment for `--merge`, and as the words of a command.
 func fuzzEditing(_ text: String) {
     var editor = Editor(scene)
+    for isFile in [true, false] {
+        _ = try? AddressList.resolvingPairs(in: AddressList.entries(in: text), isFile: isFile)
+    }
     for entry in AddressList.entries(in: text) {
         precondition(AddressList.networks(inRange: entry.text)?.count ?? 0 < 256)
     }

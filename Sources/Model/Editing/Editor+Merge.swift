@@ -5,7 +5,7 @@ import Manifest
 import Topology
 import Wire
 
-/// `apply --merge`: a manifest adds to the objects that exist, and removes nothing.
+/// `apply --merge`: a manifest adds to the objects that exist, and removes nothing unless it says `replace`.
 extension Editor {
     package mutating func merge(manifest root: Value) throws {
         let inline = ObjectKind.all.filter { $0.layout == .top || $0.layout == .mapWithDefault }
@@ -81,7 +81,8 @@ extension Editor {
         }
         for entry in entries where reading.name(entry.key, entry.name, kind.words) {
             guard let key = ObjectKey(kind, (parent.map { $0 + "/" } ?? "") + entry.key) else { continue }
-            var value = kind.type.spelling.expand(entry.value)
+            let keepsAddresses = kind == AddressGroup.kind && entry.value.text == AddressGroup.keepWord
+            var value = kind.type.spelling.expand(keepsAddresses ? [] : entry.value)
             if value.isObject, kind.layout != .map { value[kind.layout == .list ? "name" : "links"] = nil }
             try merge(value, into: key)
         }

@@ -35,7 +35,7 @@ extension Topology {
         found += leaseConflicts(on: bridges.values.filter { tenants.contains($0.path.tenant) }).map {
             "\($0.cause); \($0.remedy)"
         }
-        found += tenants.flatMap(transitRules) + tenants.flatMap(egressWarnings)
+        found += tenants.flatMap(transitRules) + tenants.flatMap(egressWarnings) + tenants.flatMap(blockedOwnSubnets)
         found += frontendConflicts(of: tenants).map { "\($0.description(for: tenants)); \(FrontendConflict.remedy)" }
         for pool in tenants.flatMap({ pools.values(of: $0) }) {
             for name in pool.members.compactMap(\.workload)

@@ -13,7 +13,7 @@ package struct ManifestReader {
     private var surroundings = Surroundings(of: [], in: nil)
     /// The cluster's topology, if the manifest's tenants lose the objects that it doesn't have.
     private var endangered = Topology()
-    /// The cluster's topology, whose routers keep their derived addresses.
+    /// The cluster's topology, whose routers keep their derived addresses, and whose address groups may keep theirs.
     private var previous = Topology()
     /// Devices with their values. Their links are made when all devices are known.
     private var devices: [(key: ObjectKey, value: Value)] = []
@@ -208,6 +208,12 @@ package struct ManifestReader {
         else { return }
         let parts = kind.layout == .devices ? ObjectKind.sections(.ofDevice) : []
         let besides = kind.layout == .devices ? parts.map(\.section) + ["links"] : kind.layout == .list ? ["name"] : []
+        if kind == AddressGroup.kind, member.value.text == AddressGroup.keepWord {
+            var group = AddressGroup(path: key.path)
+            group.members = previous.addressGroups[key.path]?.members ?? []
+            add(TopologyObject(group), at: member.name)
+            return
+        }
         guard add(TopologyObject(key, from: member.value, yaml, in: topology, besides: besides), at: member.name) else {
             return
         }

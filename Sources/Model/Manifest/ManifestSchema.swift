@@ -29,7 +29,11 @@ package enum ManifestSchema {
         let keys = kind.type.keys
         if kind.layout == .list { return oneOrMore(record(keys, besides: ["name": true])) }
         if let body = keys.first(where: { $0.name == kind.type.spelling.body }) {
-            return ["additionalProperties": field(body)]
+            var schema = field(body)
+            if kind == AddressGroup.kind, let pattern = schema["pattern"]?.text {
+                schema["pattern"] = .string("\(pattern)|^\(AddressGroup.keepWord)$")
+            }
+            return ["additionalProperties": schema]
         }
         var parts = kind.layout == .devices ? sections(.ofDevice) : [:]
         if kind.layout == .devices { parts["links"] = oneOrMore(record(Link.fields.map { $0.key })) }

@@ -137,6 +137,10 @@ def test_block_lists_load_as_they_are_published(shop):
     shop("remove address-group blocked -", input=text)
     assert "standard input:2:" in shop("add address-group blocked -", 1, input="10.0.0.1\n<html>\n")
     shop("set address-group blocked addresses=@-", 1, input="# nothing\n")
+    shop("set address-group blocked addresses=@-", input="1.2.3.0 255.255.255.0\n")
+    assert members() == ["1.2.3.0/24"]
+    assert "write 1.2.4.0-1.2.4.255" in shop("add address-group blocked -", 1, input="1.2.4.0,1.2.4.255\n")
+    shop("set address-group blocked addresses=[]")
     many = [f"10.{number >> 8}.{number & 255}.0/24" for number in range(3000)]
     assert len(shop(f"add address-group blocked {' '.join(many)}").splitlines()) < 60
     assert members() == many

@@ -26,7 +26,18 @@ package struct ChangeRecord: Sendable, Equatable {
 
     package var author: ChangeAuthor { ChangeAuthor(stored: caller) }
 
-    /// In order of their keys.
+    /// Whether it only updates address groups, as a timer that refreshes a block list does.
+    fileprivate var isListUpdate: Bool {
+        var reader = ByteReader(objects)
+        while !reader.isAtEnd {
+            guard (try? ObjectKey(from: &reader))?.kind == AddressGroup.kind, (try? reader.data())?.isEmpty == false,
+                (try? reader.data())?.isEmpty == false
+            else { return false }
+        }
+        return events.isEmpty
+    }
+
+    /// In order of their keys. An updated address group may have only the addresses that differ.
     package func changes(where isWanted: (ObjectKey) -> Bool = { _ in true }) throws(MalformedBytes) -> [ObjectChange] {
         func object(_ bytes: [UInt8]) throws(MalformedBytes) -> TopologyObject? {
             var reader = ByteReader(bytes)
@@ -97,7 +108,7 @@ extension ChangeRecord {
 }
 
 /// The history that the cluster keeps. Each caller and each Kubernetes cluster has a lane, and other automatic changes share one,
-/// so nobody pushes out the records of another. No decision of the log reads it, so it isn't part of the digest.
+/// so nobody pushes out the records of another. A caller's updates of address groups have a second lane. No decision of the log reads it, so it isn't part of the digest.
 package struct ChangeLog: Sendable {
     private struct Lane {
         var revisions: [UInt64] = []
@@ -123,7 +134,8 @@ package struct ChangeLog: Sendable {
     @discardableResult
     mutating func insert(_ record: ChangeRecord) -> String {
         let principal = record.author.principal
-        let name = record.isAutomatic && !principal.isKubernetes ? "automatic" : principal.description
+        var name = record.isAutomatic && !principal.isKubernetes ? "automatic" : principal.description
+        if !record.isAutomatic, record.isListUpdate { name = "lists of " + name }
         let place = lanes[name]?.revisions.lastIndex { $0 < record.revision } ?? -1
         lanes[name, default: Lane()].revisions.insert(record.revision, at: place + 1)
         lanes[name]?.bytes += record.objects.count + Self.bytesOfRecord

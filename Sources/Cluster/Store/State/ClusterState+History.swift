@@ -62,8 +62,11 @@ extension ClusterState {
         let events = change.before == nil ? [] : transaction.operations.compactMap { event(of: $0, change) }
         if events.isEmpty, change.objects.all.isEmpty { return }
 
+        let objects =
+            format >= ObjectChange.differencesFormat
+            ? change.objects.all.map(\.reducedToDifference) : change.objects.all
         let record = ChangeRecord(
-            transaction, at: applied.position.index, change.objects.all, events: events,
+            transaction, at: applied.position.index, objects, events: events,
             isByTenant: format >= Transaction.tenantPinFormat && isTenant(transaction.caller))
         let dropped = changeLog.add(record, keeping: Array(trials.keys))
         applied.rows += ([record.revision] + dropped).map(RowKey.change)

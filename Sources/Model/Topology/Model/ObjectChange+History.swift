@@ -72,6 +72,11 @@ extension ObjectChange {
     /// cluster did meanwhile stays: learned MACs, moves, steps of encryption.
     package func inverse(in topology: Topology) -> ObjectChange? {
         let current = topology[key]
+        if let old = before?.as(AddressGroup.self), let new = after?.as(AddressGroup.self) {
+            return current?.as(AddressGroup.self)?.undoing(from: old, to: new).map {
+                ObjectChange(key: key, before: current, after: TopologyObject($0))
+            }
+        }
         let (old, new) = (before?.as(Port.self), after?.as(Port.self))
         let isSameBinding =
             (old?.attachment, old?.next, old?.keep, old?.published, old?.container) == (

@@ -23,6 +23,8 @@ package struct AddressGroup: Sendable, Equatable {
     package var members: Set<Prefix> = []
 
     package static let membersPerGroup = 65_536
+    /// In a manifest, this word in place of the addresses declares the group and leaves its addresses as they are.
+    package static let keepWord = "keep"
 
     package init(path: DevicePath) { self.path = path }
 }
@@ -42,10 +44,13 @@ extension AddressGroup: TenantObject, OwnableObject {
     package static let columns = [Column(counting: "addresses", title: "MEMBERS"), Column("addresses", most: 4)]
     package static let fields = settings + ownershipFields
     private static let settings: [Field] = [
-        Field("addresses", \.members, .set(.addressOrNetwork), "Addresses and networks in the group; 65,536 at most")
-            .always().itemized {
-                $0.members.sorted().map(\.description)
-            }
+        Field(
+            "addresses", \.members, .set(.addressOrNetwork),
+            "Addresses and networks in the group; 65,536 at most. In a manifest, `keep` leaves them as they are"
+        )
+        .always().itemized {
+            $0.members.sorted().map(\.description)
+        }
     ]
 
     package func check(in topology: Topology, _ found: inout [Problem]) { topology.check(self, &found) }

@@ -38,8 +38,13 @@ enum FileValues {
         var expanded = 0
         return try words.flatMap { word -> [Value] in
             let path = word == "-" ? word : word.hasPrefix("@") ? String(word.dropFirst()) : nil
-            let entries = AddressList.entries(in: try path.map { try ManifestFile.text(at: $0) } ?? word)
+            var entries = AddressList.entries(in: try path.map { try ManifestFile.text(at: $0) } ?? word)
             let name = path.map { $0 == "-" ? "standard input" : $0 }
+            do throws(AddressList.AmbiguousLine) {
+                entries = try AddressList.resolvingPairs(in: entries, isFile: path != nil)
+            } catch {
+                throw Complaint("\(name ?? "the list"):\(error.line): \(error.reason)", remedy: "\(error.remedy)")
+            }
             if entries.isEmpty {
                 // A failed download must not empty a block list.
                 throw Complaint("\(name ?? "the list"): has no addresses", remedy: "to empty a group, set addresses=[]")
