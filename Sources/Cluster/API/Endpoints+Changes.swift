@@ -16,7 +16,7 @@ struct ChangeEndpoints {
     let node: any ReplicatedNode
     let events = WatchEvents()
 
-    var all: [Endpoint] { [transaction, apply, edits, export, watch] }
+    var all: [Endpoint] { [transaction, apply, edits, allow, export, watch] }
 
     private static func key(_ item: Value) throws(APIError) -> ObjectKey {
         let (kind, name) = (item["kind"]?.text ?? "", item["name"]?.text ?? "")

@@ -7,6 +7,7 @@ import HTTP
 import Machines
 import Manifest
 import NIOCore
+import Reachability
 import Store
 import Topology
 
@@ -16,11 +17,14 @@ extension ChangeEndpoints {
         let list = Schema.Property(
             "edits", .array(Edit.schema), required: true,
             "Applied in order and atomically; \(Edit.maxPerRequest) at most.")
+        let connection = Schema.Property(
+            "connection", Schema(of: TraceDenial.Connection.self),
+            "Only in a dry run: a connection that should pass afterward. If it wouldn't, the plan has `failures`.")
         return Endpoint(
             method: .post, path: "/v1/edits", id: "edit", tag: "changes",
             summary: "Create, change or rename objects, or add to and remove from their lists.", access: .known,
             parameters: [.dryRun, .enforce, .impact, .confirm, .force, .allowDisconnect, .wait, .waitSeconds],
-            body: .init(type: "application/json", schema: .named("Edits", [list])),
+            body: .init(type: "application/json", schema: .named("Edits", [list, connection])),
             answers: [.init(status: 200, text: "The planned or applied changes.", schema: Schemas.plan)],
             problems: [404, 409, 422, 503], effort: .long
         ) { [node] call in
@@ -37,15 +41,14 @@ extension ChangeEndpoints {
             if values.count == 1, values[0]["action"] == "delete", let name = values[0]["name"]?.text {
                 deleted = values[0]["kind"]?.text.flatMap(ObjectKind.named).flatMap { ObjectKey($0, name) }
             }
+            let wanted = try call.json["connection"].map { try ConnectionAttempt($0, for: call) }
+            if wanted != nil, try !call.isDryRun { throw APIError.badRequest("connection needs dryRun") }
+            let check = wanted.map { TrafficCheck(of: $0.client.device.tenant, wanted: [$0]) }
             do {
                 return try .json(
-                    try await PlanAnswer(for: call, on: node, impact: onlyRenames ? .never : .always) { draft in
-                        let editor = try call.editing(draft.topology) { editor in
-                            for edit in edits {
-                                try editor.apply(edit)
-                                try call.check(editor.reading)
-                            }
-                        }
+                    try await PlanAnswer(for: call, on: node, impact: onlyRenames ? .never : .always, check: check) {
+                        draft in
+                        let editor = try call.applying(edits, to: draft.topology)
                         draft.isRename = onlyRenames
                         return try Self.plan(editor, call, &draft)
                     })
@@ -82,7 +85,7 @@ extension ChangeEndpoints {
     }
 
     /// Puts an editor's result into a draft, and describes it.
-    private static func plan(_ editor: Editor, _ call: Call, _ draft: inout Draft) throws -> (
+    static func plan(_ editor: Editor, _ call: Call, _ draft: inout Draft) throws -> (
         [PlanAnswer.Item], note: String?
     ) {
         let (before, after) = (editor.result.base, editor.topology)
@@ -118,6 +121,15 @@ extension ChangeEndpoints {
 }
 
 extension Call {
+    func applying(_ edits: [Edit], to topology: Topology) throws -> Editor {
+        try editing(topology) { editor in
+            for edit in edits {
+                try editor.apply(edit)
+                try check(editor.reading)
+            }
+        }
+    }
+
     fileprivate func editing(_ topology: Topology, _ body: (inout Editor) throws -> Void) throws -> Editor {
         var editor = Editor(topology, author: caller.tenant, hidesSecrets: !caller.seesSecrets)
         editor.vetPort = { try refuseBGPSecrets(in: $0) }

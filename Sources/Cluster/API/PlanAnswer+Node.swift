@@ -14,8 +14,11 @@ extension PlanAnswer {
     }
 
     /// Makes a change, or tries it if the call is a dry run.
+    ///
+    /// - Parameter check: the traffic that a dry run replays through the result.
     init(
         for call: Call, on node: any ReplicatedNode, impact usualReport: ImpactReport = .inDryRun,
+        check: TrafficCheck? = nil,
         _ plan: (inout Draft) throws -> (items: [Item], note: String?)
     )
         async throws
@@ -25,6 +28,7 @@ extension PlanAnswer {
         var breaches: [Breach] = []
         var tried: (keys: [ObjectKey], before: Topology, after: Topology)?
         var expecting: (tenants: [String], after: Topology)?
+        var versions: (before: Topology, after: Topology)?
         var lost: (ports: [Port], isProtected: Bool) = ([], false)
         let trial = try call.number("confirm", 1...86_400).map {
             Trial(seconds: UInt32($0), tenant: call.caller.tenant)
@@ -41,6 +45,7 @@ extension PlanAnswer {
             return planned
         } reviewed: { draft in
             breaches = draft.breaches
+            if isDryRun, check != nil { versions = (draft.topology, draft.outcome ?? draft.topology) }
             expecting = draft.outcome.map { (draft.expectingTenants.sorted(), $0) }
             if isDryRun, report != .never {
                 tried = draft.outcome.map { (draft.keysAffectingPackets, draft.topology, $0) }
@@ -74,6 +79,11 @@ extension PlanAnswer {
                     "the change was made, but the node is too busy to list the connections that it allows or blocks",
                 ]
                 .compactMap(\.self).joined(separator: "\n")
+            }
+        }
+        if let check, let (before, after) = versions {
+            failures = try await node.search(for: call.caller) {
+                check.failures(from: node.forAnalysis(before), to: node.forAnalysis(after), viewer: call.caller.tenant)
             }
         }
         if isDryRun { return }
@@ -112,6 +122,13 @@ extension Draft {
 
 extension Call {
     var isDryRun: Bool { get throws { try flag("dryRun") || flag("dry-run") } }
+
+    /// The same caller's dry run, for a change that the node proposes.
+    var asDryRun: Call {
+        var call = self
+        call.query = ["dryRun": "true"]
+        return call
+    }
 }
 
 extension Endpoint.Parameter {

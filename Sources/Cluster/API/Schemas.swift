@@ -52,6 +52,8 @@ extension Schemas {
             Property("disconnects", .array(.string()), "The ports in use that it disconnects."),
             Property("isProtected", .boolean, "In a dry run: whether the change needs `allowDisconnect`."),
             Property(
+                "failures", .array(.string()), "For a proposal: the traffic that should pass after it, but wouldn't."),
+            Property(
                 "items",
                 .array(
                     .named(

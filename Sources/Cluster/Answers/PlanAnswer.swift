@@ -37,6 +37,8 @@ package struct PlanAnswer: Codable, Sendable {
     package var disconnects: [String]?
     /// In a dry run: whether the change needs `allowDisconnect`.
     package var isProtected: Bool?
+    /// For a proposal: the traffic that should pass after it, but wouldn't.
+    package var failures: [String]?
 
     package init(
         items: [Item], revision: UInt64, applied: Bool, wait: WaitAnswer? = nil, note: String? = nil,

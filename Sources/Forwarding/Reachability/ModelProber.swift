@@ -36,6 +36,8 @@ struct ProbeResult {
         /// The first VIP object on its way.
         var vip: DevicePath?
         var placement: Placement?
+        /// The request as the server gets it; `nil` at a router.
+        var request: ConnectionTuple?
     }
     struct PortList: Hashable {
         var rules: Tag
@@ -47,11 +49,14 @@ struct ProbeResult {
         var port: PortIndex?
         var rule: RuleReference?
         var isOfAnswer: Bool
+        var denial: Denial?
     }
 
     /// Only those whose answer returned.
     var arrivals: [Arrival] = []
     var stop: Stop?
+    /// Only in a replay: the stops by a rule, one for each choice.
+    var denied: [Stop] = []
     /// The number of services from the probe's on that fare alike.
     var span: Int
     /// Source ports that may fare differently, by the rules that name them. Merging them for each probe would be quadratic.
@@ -187,6 +192,14 @@ final class ModelProber {
         return result
     }
 
+    /// Sends the probe of one real client, which has resolved the destination for these names and no others.
+    func replay(_ probe: FirstPacket, from client: Terminal, names: [String], findsDenials: Bool) -> ProbeResult {
+        state.resolvedNames = names
+        state.choices.knowsNames = true
+        simulator.isTracing = findsDenials
+        return tryAllChoices(probe, from: client)
+    }
+
     private func tryAllChoices(_ probe: FirstPacket, from client: Terminal) -> ProbeResult {
         var result = ProbeResult(span: Service.endOfKind(probe.service) - probe.service)
         let tuple = probe.tuple
@@ -246,7 +259,7 @@ final class ModelProber {
             }
             arrival = .init(
                 at: server.id, isDeclared: server.declared.contains(seen.ipDestination), rules: rules, prober: self,
-                vip: vip)
+                vip: vip, request: seen.tuple)
             if vip != nil, arrival.isDeclared, partition.ports(of: server.id).count > 1 {
                 arrival.at = .server(server.port.path)
             }
@@ -293,10 +306,12 @@ final class ModelProber {
         let reason = simulator.verdict.drop
         let port = reason == nil || reason == .consumed ? nil : simulator.verdict.dropPort
         if let port, let gap = distinctions[fabric.tag(port)]?.gap { gaps.insert(gap) }
-        result.stop = .init(
+        let stop = ProbeResult.Stop(
             reason: reason, port: port,
             rule: reason == .filtered || reason == .filterRejected ? simulator.verdict.rules.last : nil,
-            isOfAnswer: isOfAnswer)
+            isOfAnswer: isOfAnswer, denial: simulator.verdict.trace.compactMap(\.denial).first)
+        result.stop = stop
+        if state.choices.knowsNames, stop.rule != nil { result.denied.append(stop) }
     }
 
     /// Ends the span at the next distinction of anything that the last simulation read.

@@ -18,6 +18,10 @@ final class ProbeState: FlowStateView, @unchecked Sendable {  // belongs to the 
     var edges: Set<Tag> = []
     var stations: [MACAddress: (bridge: Tag, port: Tag)] = [:]
     var client: (port: PortPath, address: IPAddress)?
+    /// The names for which the client has resolved its destination.
+    var resolvedNames: [String] = []
+
+    func names(of answer: ResolvedName.Answer, at port: Tag) -> [String] { resolvedNames }
 
     func port(of mac: MACAddress, vlan: UInt16, bridge: Tag) -> Tag? {
         stations[mac].flatMap { $0.bridge == bridge ? $0.port : nil }

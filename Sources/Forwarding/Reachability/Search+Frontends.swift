@@ -84,7 +84,7 @@ extension Search {
     }
 
     /// Where the model's host sends a frontend's clients. `nil` if this version of the region doesn't publish it.
-    private func entry(of frontend: Frontend, _ services: Services, _ family: AddressFamily) -> (IPAddress, Services)? {
+    func entry(of frontend: Frontend, _ services: Services, _ family: AddressFamily) -> (IPAddress, Services)? {
         guard frontend.hosts != nil, published.contains(frontend) else { return nil }
         if let vip = frontend.vip { return prober.entry(of: vip, family).map { ($0.address, $0.services) } }
         return frontend.entries.first { $0.family == family }.map { ($0, services) }

@@ -6,6 +6,8 @@ package final class Choices {
     private var used = 0
     /// Destination ports that ranges of ports were mapped to, one by one.
     package internal(set) var shiftedPorts: [UInt16] = []
+    /// Whether the flow state says which names a sender has resolved. Otherwise each `domains` is tried both ways.
+    package var knowsNames = false
 
     package init() {}
 

@@ -87,7 +87,7 @@ extension Editor {
             port.guest == nil && port.owner != HostLeg.owner && port.path.device.tenant == key.tenant
                 && (key.kind == Bridge.kind
                     ? port.path.device == key.path
-                    : key.kind == SecurityGroup.kind && port.security.contains(key.ownName))
+                    : key.kind == SecurityGroup.kind && port.withoutDeclarations.security.contains(key.ownName))
         }
         for owner in Set(users.compactMap(\.owner)).sorted() {
             notes.append(

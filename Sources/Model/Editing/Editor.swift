@@ -140,6 +140,9 @@ package struct Editor {
             found = unlinked
         }
         guard let key = found.first else {
+            if kind == Port.kind, let stopped = topology.stoppedWorkload(named: name, of: author) {
+                throw MachineError(.notFound, name, stopped.reason, stopped.remedy)
+            }
             let similar = suggestion(name, all.prefix(1000).map(\.name).sorted())
             let remedy = all.isEmpty || similar.count > 200 ? "selvage get \(kind.plural) lists them" : similar
             throw MachineError(.notFound, name, "there is no such \(kind.words)", remedy)

@@ -47,9 +47,11 @@ struct ListEditor {
         return .array(items.indices.filter { !gone.contains($0) }.map { items[$0] })
     }
 
-    /// Merges a manifest's value into the current one: scalars are replaced, maps and lists only grow.
+    /// Merges a manifest's value into the current one: scalars are replaced, maps and lists only grow. A list that is written
+    /// as `{ replace: [...] }` takes the place of the current one.
     func merging(_ given: Value, into current: Value?) -> Value? {
-        guard let current, key.shape != .scalar else { return given }
+        if key.shape == .list, let whole = given.replacement { return whole }
+        guard let current, key.shape != .scalar else { return withoutReplacements(given) }
         if given.isNull { return current }
         // `dhcp: true` keeps the settings that DHCP has, and `dhcp: false` switches it off.
         if !key.inner.isEmpty, key.accepts(false), let isOn = Form.flag.read(given, quiet) {
@@ -65,9 +67,28 @@ struct ListEditor {
                 given[member.key] = Self.merging(member.value, into: existing, keys: key.inner, scope)
             }
             let names = Set(given.members.map(\.key))
-            return Value(.object(current.members.filter { !names.contains($0.key) } + given.members))
+            return Value(
+                .object(current.members.filter { !names.contains($0.key) } + withoutReplacements(given).members))
         default: return given
         }
+    }
+
+    /// A new record, or a map's new records, have no lists to replace.
+    private func withoutReplacements(_ given: Value) -> Value {
+        func plain(_ record: Value) -> Value {
+            var record = record
+            for member in record.members where key.inner.contains(where: { $0.name == member.key && $0.shape == .list })
+            {
+                if let whole = member.value.replacement { record[member.key] = whole }
+            }
+            return record
+        }
+        guard key.shape == .map, !key.inner.isEmpty else { return key.shape == .record ? plain(given) : given }
+        var map = given
+        for member in given.members where member.value.members.contains(where: { $0.value.replacement != nil }) {
+            map[member.key] = plain(member.value)
+        }
+        return map
     }
 
     /// Merges the keys of a record.
@@ -181,5 +202,8 @@ struct ListEditor {
 }
 
 extension Value {
+    fileprivate var replacement: Value? {
+        members.count == 1 && self["replace"]?.isArray == true ? self["replace"] : nil
+    }
     fileprivate var withoutID: Value { isObject ? Value(.object(members.filter { $0.key != "id" })) : self }
 }

@@ -1,13 +1,17 @@
-"""`selvage suggest` in a lab with three tiers and real traffic."""
+"""The proposals of `selvage suggest` and "Allow this", with real traffic."""
 
 import contextlib
 import json
 import socket
+import subprocess
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
+from urllib.parse import urlencode
 
-from harness.lan import FAR, answers, ask, connect, say, serve
+from harness.lan import FAR, answers, ask, connect, host_address, say, serve
 from harness.shop import TCP, UDP, VM, subnets
+from harness.waiting import wait_until
 from pytest import mark
 
 pytestmark = mark.cluster
@@ -55,8 +59,7 @@ def test_the_suggested_groups_pass_the_traffic_and_nothing_else(lan, work):
     assert suggestion["from"] < suggestion["until"] and suggestion["from"] in suggestion["manifest"]
     assert f"tcp 23 from {desk.addresses[4]}" in str(suggestion["caveats"])
     (work / "groups.yaml").write_text(suggestion["manifest"])
-    lan.ask("n1", "apply", "--merge", str(work / "groups.yaml"))
-    lan.ask("n1", "set", "port", "db", "security=db-observed", "--wait")
+    lan.ask("n1", "apply", "--merge", str(work / "groups.yaml"), "--wait")
 
     assert say(pooled) and ask(app.place, FAR[4], 80)
     assert ask(web.place, FAR[4], 80) is None and ask(db.place, FAR[4], 80) is None
@@ -66,3 +69,69 @@ def test_the_suggested_groups_pass_the_traffic_and_nothing_else(lan, work):
         replies = pool.map(lambda probe: ask(probe[0].place, probe[1].addresses[probe[2]], *probe[3:]), scan)
         found = {(client.name, server.name, port, kind) for (client, server, _, port, kind), reply in zip(scan, replies, strict=True) if reply}
     assert found == {(client.name, server.name, port, kind) for client, server, _, port, kind in traffic} | {("app", "db", 5432, TCP)}
+
+
+SHOP = """
+tenants:
+  shop:
+    securityGroups:
+      web: { in: [{ protocol: tcp, port: 80 }] }
+      db: { in: [{ protocol: tcp, port: 80, group: web }, { protocol: tcp, port: 22 }] }
+    bridges:
+      lan:
+        subnet: 10.0.1.0/24
+        workloads: { web-*: { security: web }, db: { address: 10.0.1.20, security: db } }
+    pools: { www: { members: [{ group: web, port: 80 }] } }
+    routers: { gw: { links: lan, outside: hosts, publish: [{ port: 8000, pool: www }] } }
+"""
+
+
+def members_reached(lan):
+    """The pool members that twelve connections of an outside client get, and None if one fails."""
+    replies = [ask(lan.far, host_address(1), 8000) for _ in range(12)]
+    return {reply and reply.split()[0] for reply in replies}
+
+
+def start_shop(lan):
+    lan.build(2)
+    lan.apply(SHOP)
+    places = {name: lan.container(host, name, "shop/lan") for name, host in (("web-1", "n1"), ("web-2", "n2"), ("db", "n2"))}
+    wait_until(lambda: members_reached(lan) == {"web-1", "web-2"}, "both members")
+    return places
+
+
+def test_containers_keep_their_pool_and_their_database(lan, work):
+    places = start_shop(lan)
+    serve(places["db"], "db", 22)
+    answers("db", places["web-1"], "10.0.1.20", 22)
+    with ThreadPoolExecutor(1) as pool:
+        # The second run needs the captures that the first one had.
+        watching = pool.submit(lambda: [lan.ask("n1", "suggest", "web-*", "db", "--seconds", "2") for _ in range(2)])
+        while not watching.done():
+            assert ask(lan.far, host_address(1), 8000) and ask(places["web-1"], "10.0.1.20", 80)
+            time.sleep(0.1)
+    manifest = watching.result()[1]
+    print(manifest)
+    assert "only the outside clients that were seen" in manifest and "# Closes" in manifest
+    (work / "groups.yaml").write_text(manifest)
+    lan.ask("n1", "apply", "--merge", str(work / "groups.yaml"), "--wait")
+
+    lan.container("n1", "web-3", "shop/lan")
+    wait_until(lambda: members_reached(lan) == {"web-1", "web-2", "web-3"}, "all members")
+    assert ask(places["web-1"], "10.0.1.20", 80) and not ask(places["web-1"], "10.0.1.20", 22)
+
+
+def test_the_proposed_rule_admits_a_client_to_all_members(lan):
+    start_shop(lan)
+    lan.ask("n1", "create", "chain", "shop/edge", f"rules=[{{source: {FAR[4]}, action: drop}}]")
+    lan.ask("n1", "set", "router", "gw", "inbound=edge", "--wait")
+    assert ask(lan.far, host_address(1), 8000) is None
+
+    def post(route, body):
+        command = ["curl", "-sS", "--fail-with-body", "--unix-socket", lan.socket("n1"), "--json", json.dumps(body), f"http://node/v1/{route}"]
+        return json.loads(subprocess.run(command, capture_output=True, check=True).stdout)
+
+    query = urlencode({"port": "outside", "packet": f"tcp {FAR[4]}:40000 > {host_address(1)}:8000"})
+    denial = lan.get("n1", f"/v1/node/trace?{query}")[1]["denial"]
+    post("edits?wait=true", {"edits": post("allow", {"connection": denial["connection"]})["edits"]})
+    wait_until(lambda: members_reached(lan) == {"web-1", "web-2"}, "both members")

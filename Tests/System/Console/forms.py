@@ -84,12 +84,14 @@ def two_filters():
     click(page, "Allow this")
     # The group `all` has no outbound rules, so one there would cut off its other members.
     expect(page.locator("dialog option")).to_have_text(["shop/locked"])
-    shows(page, "This rule alone opens no connection", "dialog")
+    shows(page, "rules are also added to shop/web", "dialog")
     audit(page)
-    apply(page)
-    shows(page, "Dropped at shop/dmz/www")
-    click(page, "Allow this")
-    expect(page.locator("dialog option")).to_have_text(["shop/web", "shop/all"])
+    # A rule that misses the connection isn't offered.
+    fill(page, {"Destination": "10.0.2.99"})
+    shows(page, "the connection still fails", "dialog")
+    expect(page.get_by_role("button", name="Apply")).to_have_count(0)
+    fill(page, {"Destination": "10.0.2.21"})
+    shows(page, re.compile("Opens.*tcp 8080"), "dialog")
     apply(page)
     wait_until(lambda: replies(KIOSK, "TCP:10.0.2.21:8080"), "both rules apply")
     assert not replies(DESK, "TCP:10.0.2.21:8080")
@@ -104,10 +106,10 @@ def stateful_chains():
     }
     lab.ask("apply", "--keep", "-", text=json.dumps({"tenants": {"shop": {"chains": chains}}}))
     lab.ask("set", "port", DESK, "inbound=requests", "outbound=replies")
-    for chain in "requests", "edge":
-        shows(page, f"chain shop/{chain}", "aside .callout")
-        click(page, "Allow this")
-        apply(page)
+    shows(page, "chain shop/requests", "aside .callout")
+    click(page, "Allow this")
+    shows(page, "rules are also added to shop/edge", "dialog")
+    apply(page)
     wait_until(lambda: replies(DESK, "UDP:10.0.2.22:5353"), "the reply passes")
 
 

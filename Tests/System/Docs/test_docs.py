@@ -148,6 +148,13 @@ def test_egress_guide(shell, work):
     follow(ROOT / "docs/how-to/egress.md", shell, work)
 
 
+@mark.needs("root", "ping", "nft", "/usr/sbin/bird")
+@mark.parametrize("page", sorted(ROOT.glob("docs/concepts/*.md")), ids=lambda page: page.stem)
+def test_concept_example(page, shell, work):
+    (work / "cluster-examples").symlink_to(ROOT / "cluster-examples")
+    follow(page, shell, work)
+
+
 @mark.needs("root", "make")
 def test_readme(shell, work):
     """In a checkout that has been built, and without `selvage` in the PATH."""

@@ -61,7 +61,10 @@ struct ObjectSearch {
 
     /// Exact matches first. With a device, only its ports, the worst first.
     func rows(of tenant: String?, device: DevicePath?, limit: Int) -> TableAnswer<SearchRow> {
-        let others = device == nil ? Self.kinds.flatMap { topology.keys(of: $0, tenant: tenant).sorted() }.map(row) : []
+        let others =
+            device == nil
+            ? Self.kinds.flatMap { topology.keys(of: $0, tenant: tenant).sorted() }.map(row) + reservations(of: tenant)
+            : []
         let devices = device.map { [$0] } ?? (Array(topology.routers.keys) + topology.bridges.keys).sorted()
         var exact = others.filter { isExact($0) }
         var partial = others.filter {
@@ -80,6 +83,22 @@ struct ObjectSearch {
             }
         }
         return TableAnswer(items: Array((exact + partial).prefix(limit)), count: count)
+    }
+
+    /// The declarations that reserve addresses for workloads that aren't running.
+    private func reservations(of tenant: String?) -> [SearchRow] {
+        topology.keys(of: Bridge.kind, tenant: tenant).sorted().flatMap { key -> [SearchRow] in
+            let reserving = topology.bridges[key.path]?.workloads.filter { $0.addresses != nil } ?? []
+            if reserving.isEmpty { return [] }
+            let ports = topology.ports.ports(of: key.path).filter(\.takesDeclarations)
+            let running = Set(ports.flatMap { [$0.declaredName, $0.qualifiedName] })
+            return reserving.filter { !running.contains($0.name) }.map { declaration in
+                SearchRow(
+                    kind: "declaration", name: "\(key.path)/\(declaration.name)",
+                    addresses: (declaration.addresses ?? []).map(\.address.description),
+                    groups: (declaration.security ?? []).sorted())
+            }
+        }
     }
 
     private func ordered(_ ports: [Port]) -> [Port] {

@@ -7,10 +7,23 @@ import Wire
 
 extension TraceDenial {
     /// Returns `nil` unless a new rule can help.
-    init?(_ verdict: Verdict, in topology: Topology) {
+    ///
+    /// - Parameters:
+    ///   - request: the traced packet.
+    ///   - port: the port where it entered.
+    init?(_ verdict: Verdict, of request: ConnectionTuple, at port: PortPath, in topology: Topology) {
         guard verdict.drop == .filtered || verdict.drop == .filterRejected,
             let denial = verdict.trace.compactMap(\.denial).first
         else { return nil }
+        self.init(denial, blockedName: verdict.blockedName, in: topology)
+        let isOtherICMP =
+            icmpType.map { ![ICMP.echoRequest, ICMPv6.echoRequest].map(UInt16.init).contains($0) } ?? false
+        if isQuery == true || isOtherICMP { return }
+        connection = Connection(request, at: port)
+        if !denial.names.isEmpty { connection?.names = denial.names }
+    }
+
+    init?(_ denial: Denial, blockedName: String? = nil, in topology: Topology) {
         // Its owner would revert the edit.
         if denial.filter == .chain, topology.chains[denial.rule.listName.path]?.manager != nil { return nil }
         let tuple = denial.tuple
@@ -24,7 +37,7 @@ extension TraceDenial {
         case IPProtocol.icmp, IPProtocol.icmpv6: icmpType = tuple.sourcePort
         default: break
         }
-        if let name = verdict.blockedName {
+        if let name = blockedName {
             guard DomainPattern(exactly: name) != nil else { return nil }
             (domain, isQuery) = (name, true)
         } else if let name = denial.names.compactMap(DomainPattern.init(exactly:)).min(),
@@ -55,5 +68,16 @@ extension TraceDenial {
             }
         }
         return groups.sorted { (sizes[$0.name] ?? 0, $0) < (sizes[$1.name] ?? 0, $1) }
+    }
+}
+
+extension TraceDenial.Connection {
+    init(_ request: ConnectionTuple, at port: PortPath) {
+        let hasPorts = [IPProtocol.tcp, IPProtocol.udp, IPProtocol.sctp].contains(request.ipProtocol)
+        self.init(
+            from: port.isOutside ? "\(port.device)/outside" : "\(port)",
+            protocol: IPProtocol.name(of: request.ipProtocol),
+            source: "\(request.source)", destination: "\(request.destination)",
+            port: hasPorts ? request.destinationPort : nil)
     }
 }

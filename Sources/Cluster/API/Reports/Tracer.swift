@@ -110,6 +110,8 @@ struct Tracer {
                 source: sent.source)
             var answer = try trace(frame, path, topology)
             answer.steps.insert(TraceStep("host", "\(path)", step), at: 0)
+            // The entry address and port are this host's own.
+            if path.isOutside, answer.denial?.connection != nil { answer.denial?.connection = .init(request, at: path) }
             return answer
         }
     }
@@ -228,7 +230,8 @@ struct Tracer {
             host: agent.host, revision: topology.revision,
             steps: steps, verdict: outcome.description,
             match: verdict.mask.describe(key).map { [$0.field, $0.value] }, flow: flow,
-            egress: egress(verdict), detours: detours(verdict, frame), denial: TraceDenial(verdict, in: topology))
+            egress: egress(verdict), detours: detours(verdict, frame),
+            denial: TraceDenial(verdict, of: key.tuple, at: path, in: topology))
         answer.onward = onward
         if let exit, !isLocalExit, let host = exit.port.outsideHost {
             answer.exit = .init(host: host, packet: "leaving \(exit.port.device) \(hexadecimal(exit.frame))")

@@ -23,9 +23,13 @@ struct FramesAnswer: Codable, Sendable {
 
 extension Questions {
     static let frames = NodeQuestion(
-        "frames", "", ["id": "", "port": "", "received": ""], by: .allButWorkers, on: .status
+        "frames", "", ["id": "", "port": "", "received": "", "end": ""], by: .allButWorkers, on: .status
     ) {
         node, arguments in
+        if arguments["end"] == "true", let id = UInt32(arguments["id"] ?? "") {
+            node.agent.captures.end(id)
+            return FramesAnswer(isReady: false, received: 0, lost: 0, blocks: Data(), times: [], lengths: [])
+        }
         guard let id = UInt32(arguments["id"] ?? ""), let port = PortPath(arguments["port"] ?? ""),
             let batch = node.agent.captures.collect(
                 id, at: port, received: Int(arguments["received"] ?? "") ?? 0, now: monotonicNanoseconds())
@@ -86,8 +90,12 @@ struct CaptureSession {
             if round % Self.roundsOfReport == 0 { try await send(statistics) }
             try await Task.sleep(for: Self.interval)
         }
+        await end()
         try await send(statistics)
     }
+
+    /// Frees the capture's place at once. Otherwise it stays taken until its lease ends.
+    func end() async { _ = try? await ask(ending: true) }
 
     var lostFrames: UInt64 { lost.values.reduce(0, &+) }
 
@@ -95,9 +103,11 @@ struct CaptureSession {
         ByteBuffer(bytes: Pcapng.statistics(lost: lostFrames, microseconds: wallMilliseconds() * 1000))
     }
 
-    private func ask() async throws -> (answers: [(host: String, answer: FramesAnswer)], silent: [String]) {
+    private func ask(ending: Bool = false) async throws -> (
+        answers: [(host: String, answer: FramesAnswer)], silent: [String]
+    ) {
         try await Questions.frames.askAll(node) { [id, port, received] in
-            ["id": "\(id)", "port": "\(port)", "received": "\(received[$0] ?? 0)"]
+            ["id": "\(id)", "port": "\(port)", "received": "\(received[$0] ?? 0)", "end": ending ? "true" : nil]
         }
     }
 

@@ -22,7 +22,7 @@ type Overview = { problems: Trouble[]; count: number; hosts: HostRow[]; uplinks:
 type Cluster = {
     leader?: string;
     failureTolerance: number;
-    nodes: { name: string; role: string; isLeader: boolean; version: string }[];
+    nodes: { name: string; role: string; isLeader: boolean; version: string; status: string; isDrained?: boolean }[];
 };
 type Published = {
     vip?: string;
@@ -99,7 +99,9 @@ type Denial = {
     icmpType?: number;
     domain?: string;
     isQuery?: boolean;
+    connection?: object;
 };
+type AllowProposal = { denials: Denial[]; edits: Edit[] };
 type Trace = {
     steps: string[][];
     verdict: string;
@@ -161,6 +163,7 @@ type Plan = {
     note?: string;
     disconnects?: string[];
     isProtected?: boolean;
+    failures?: string[];
     impact?: { opens: Opening[]; closes: Opening[]; gaps: string[] };
     breaches?: { expectation: string; evidence: string; isCertain: boolean }[];
 };
@@ -192,7 +195,7 @@ type MemberStatus = {
     member: Member;
     selector?: Member;
     workload?: string;
-    views: { health: string; reason?: string; connections: number }[];
+    views: { health: string; reason?: string; connections: number; isDrained?: boolean }[];
 };
 /** An object of any kind. */
 type Stored = {

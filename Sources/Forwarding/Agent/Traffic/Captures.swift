@@ -50,7 +50,7 @@ package final class Captures: Sendable {
         captures.withLock { captures in
             if captures[id] == nil {
                 // Operators and tenants each have these limits.
-                let rivals = captures.filter { ($0.key ^ id) & Mirror.operatorCaptureBit == 0 }
+                let rivals = captures.filter { ($0.key ^ id) & Mirror.operatorCaptureBit == 0 && $0.value.ends > 0 }
                 let own = rivals.values.count { $0.port.device.tenant == port.device.tenant }
                 guard rivals.count < Self.most.inAll, own < Self.most.ofTenant else { return nil }
                 captures[id] = Capture(port: port, batch: Batch(start: received))
@@ -66,6 +66,9 @@ package final class Captures: Sendable {
             return capture.batch
         }
     }
+
+    /// The capture counts toward no limit from now on, and the next ``expire(now:)`` removes it.
+    package func end(_ id: UInt32) { captures.withLock { $0[id]?.ends = 0 } }
 
     /// Ends the captures that nobody collects, and returns the others.
     package func expire(now: UInt64) -> Set<UInt32> {

@@ -28,7 +28,7 @@ extension Simulator {
             return false
         }
         if kind == .established { return true }
-        if let choices { return choices.pick(among: 2) == 1 }
+        if let choices, !choices.knowsNames { return choices.pick(among: 2) == 1 }
         let port = fabric.trackingID(of: PortIndex(current.ingressPort))
         let tag = Tag.names(of: .address(address), at: port)
         if verdict.namesTag == nil { depend(on: tag) }

@@ -85,20 +85,24 @@ extension Topology {
         }
     }
 
-    /// Says so if a name is unknown because its workload isn't running. Patterns don't count: they match typos too.
+    /// Says so if a name is unknown because its workload isn't running.
     private func explained(_ error: NameProblem, name: String, tenant: String?) -> NameProblem {
-        guard !error.isAmbiguous else { return error }
+        guard !error.isAmbiguous, let problem = stoppedWorkload(named: name, of: tenant) else { return error }
+        return NameProblem(isAmbiguous: false, problem: problem)
+    }
+
+    /// The reason why a declared workload has no port. Patterns don't count: they match typos too.
+    package func stoppedWorkload(named name: String, of tenant: String?) -> Problem? {
         let end = "/" + name.lowercased()
         let declaring = bridges.values.filter { bridge in
             tenant ?? bridge.path.tenant == bridge.path.tenant
                 && bridge.workloads.contains { !$0.isPattern && "/\(bridge.path)/\($0.name)".hasSuffix(end) }
         }
-        guard let bridge = declaring.map(\.path).min() else { return error }
-        return NameProblem(
-            isAmbiguous: false,
-            problem: Problem(
+        return declaring.map(\.path).min().map { bridge in
+            Problem(
                 name, "is declared on \(bridge), but isn't running, and so has no port",
-                remedy: "start it, or review its settings: selvage describe bridge \(bridge)"))
+                remedy: "start it, or review its settings: selvage describe bridge \(bridge)")
+        }
     }
 
     private static func one<Thing>(_ name: String, _ kind: String, _ all: [(name: String, thing: Thing)])

@@ -8,7 +8,7 @@ struct FindCommand: ReportingCommand {
     static let configuration = CommandConfiguration(
         commandName: "find", abstract: "Find objects by address, MAC, name, interface or label.",
         discussion: """
-            The search includes DHCP leases, the networks in rules and address groups, and published port numbers. A complete IP address must match exactly; any other text matches as a \
+            The search includes DHCP leases, declared addresses, the networks in rules and address groups, and published port numbers. A complete IP address must match exactly; any other text matches as a \
             substring. Exits with status 3 if nothing matches.
 
                 selvage find 10.0.1.11

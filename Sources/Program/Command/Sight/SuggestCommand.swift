@@ -8,7 +8,11 @@ struct SuggestCommand: ReportingCommand {
         commandName: "suggest", abstract: "Watch workloads, and print the narrowest security groups for their traffic.",
         discussion: """
             Each argument gets one group. The output is a manifest to review, and nothing is changed. Unanswered \
-            connection attempts never become rules.
+            connection attempts never become rules. Pools, rules and routes that name the workloads' old groups are \
+            extended to the new ones.
+
+            The observed connections are replayed through the result. If one would fail, no manifest is printed, and the \
+            command exits with status 1.
 
                 selvage suggest 'web-*' app db --seconds 600 > groups.yaml
                 selvage apply --merge groups.yaml
@@ -24,6 +28,11 @@ struct SuggestCommand: ReportingCommand {
         note("watching for \(seconds) s")
         let query = given(["workloads": workloads.joined(separator: " "), "seconds": seconds, "tenant": tenant])
         let response: GroupsResponse = try await client.value("GET", "/v1/suggest", query: query)
-        try output.show(response) { printVerbatim(response.manifest, terminator: "") }
+        try output.show(response) { if response.failures == nil { printVerbatim(response.manifest, terminator: "") } }
+        if let failures = response.failures {
+            throw Complaint(
+                "no groups are suggested, because they failed their check: \(failures.joined(separator: "; "))",
+                remedy: "correct that, or watch for longer")
+        }
     }
 }

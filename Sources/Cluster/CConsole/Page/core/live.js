@@ -92,10 +92,21 @@ export function live(path, query = {}, seconds = Infinity) {
 /**
  * The plan of some edits, repeated after each change of the topology.
  * @param {Edit[]} edits
+ * @param {object} [connection] one that must pass afterward
  * @returns {Reading<Plan>}
  */
-export function livePlan(edits) {
-    return subscribe(JSON.stringify(edits), () => postJSON("edits", { edits }, { dryRun: true }), Infinity);
+export function livePlan(edits, connection) {
+    const body = { edits, connection };
+    return subscribe(JSON.stringify(body), () => postJSON("edits", body, { dryRun: true }), Infinity);
+}
+
+/**
+ * The rules that let a connection pass.
+ * @param {object} connection
+ * @returns {Reading<AllowProposal>}
+ */
+export function liveProposal(connection) {
+    return subscribe(`allow ${JSON.stringify(connection)}`, () => postJSON("allow", { connection }, {}), Infinity);
 }
 
 /**

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
-// "Allow this": proposes the narrowest rule for a dropped packet. The packet's trace says where the rule belongs, and
-// which addresses and port the packet has there.
+// "Allow this": shows the rules that the node proposes for a dropped connection. The user can adjust the first, and the
+// node checks the result again.
 import { h } from "../core/dom.js";
-import { live } from "../core/live.js";
+import { live, liveProposal } from "../core/live.js";
 import { isOverridable } from "../core/released.js";
 import { address, go, route } from "../core/route.js";
 import { mayWrite, ownTenant } from "../core/session.js";
@@ -101,8 +101,9 @@ function addressWarning(inputs, denial) {
  * Returns the function that draws the form.
  * @param {Denial} denial
  * @param {Probe} probe
+ * @param {{edits: Edit[], connection?: object}} further the rules for other filters on the connection's paths
  */
-function allowForm(denial, probe) {
+function ruleForm(denial, probe, further) {
     const { list, objects, rule, protocol, source, destination, port, domain, isQuery } = denial;
     const inputs = new Inputs({ source, destination: domain ?? destination, port: "443" });
     const groups = `the ${list === "in" ? "receiver" : "sender"}'s security groups`;
@@ -115,6 +116,7 @@ function allowForm(denial, probe) {
             h("p", {}, `${source} → ${destination}${domain && !isQuery ? ` (${domain})` : ""}`),
         ),
     });
+    const others = [...new Set(further.edits.map(({ name }) => name))];
     return () => {
         const { fields, edits } = (list === "rules" ? chainRule : groupRule)(inputs, denial);
         return review(inputs, {
@@ -123,13 +125,33 @@ function allowForm(denial, probe) {
                 fields,
                 addressWarning(inputs, denial),
                 inputs.text("id", "Rule name", { placeholder: "optional" }),
+                further.edits.length > 0 &&
+                hint(`Other filters drop it too, so rules are also added to ${others.join(", ")}.`),
             ],
-            edits,
-            ifNothingOpens: "This rule alone opens no connection: another filter may drop the request or its reply. " +
-                "After you apply the rule, the trace shows how far the request gets.",
+            edits: edits.length ? [...edits, ...further.edits] : [],
+            connection: further.connection,
             onApplied: () => route().view !== "map" && go(address("map", probe)),
         });
     };
+}
+
+/**
+ * Asks the node for all rules that the connection needs, and then returns their form.
+ * @param {Denial} traced
+ * @param {Probe} probe
+ */
+function allowForm(traced, probe) {
+    const { connection } = traced;
+    // A blocked DNS query names no connection that could be checked.
+    if (!connection) return ruleForm(traced, probe, { edits: [] });
+    /** @type {(() => import("../core/dom.js").Content) | undefined} */
+    let form;
+    return () =>
+        form ? form() : loaded(liveProposal(connection), ({ denials, edits }) => {
+            if (!denials.length) return callout("warn", "No rule drops a new connection like this one now.");
+            form = ruleForm(denials[0], probe, { edits: edits.slice(1), connection });
+            return form();
+        });
 }
 
 /**

@@ -14,6 +14,7 @@ import { closeDialog } from "./dialog.js";
  * @property {import("../core/dom.js").Content} fields
  * @property {Edit[]} edits none while a required field is empty
  * @property {string} [ifNothingOpens] a warning, for edits that are meant to open connections
+ * @property {object} [connection] the edits are offered only if it passes afterward
  * @property {() => void} [onApplied]
  */
 
@@ -30,6 +31,9 @@ function commandOf({ action, kind, name, list, before, fields, items, cascade })
  * @param {Proposal} proposal
  */
 function outcome(inputs, plan, { edits, ifNothingOpens, onApplied }) {
+    if (plan.failures?.length) {
+        return callout("warn", `With these rules, the connection still fails: ${plan.failures.join("; ")}.`);
+    }
     if (!plan.items.length) return hint("This changes nothing.");
     async function apply() {
         inputs.applying = plan;
@@ -64,11 +68,11 @@ function outcome(inputs, plan, { edits, ifNothingOpens, onApplied }) {
  * @param {Proposal} proposal
  */
 export function review(inputs, proposal) {
-    const { fields, edits } = proposal;
+    const { fields, edits, connection } = proposal;
     const { isTyping, applying } = inputs;
     const plan = edits.length
         ? loaded(
-            isTyping || applying ? { value: applying } : livePlan(edits),
+            isTyping || applying ? { value: applying } : livePlan(edits, connection),
             (plan) => outcome(inputs, plan, proposal),
         )
         : hint("Fill in the form to see which connections the change opens and closes.");

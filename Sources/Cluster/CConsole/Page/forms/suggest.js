@@ -32,8 +32,10 @@ export function suggestButton(workloads) {
             const query = { workloads: inputs.get("workloads"), seconds: inputs.get("seconds") };
             // Sixteen workloads take four turns.
             const seconds = 4 * Number(query.seconds) + 60;
-            manifest = (await request("GET", "suggest", query, { seconds })).json().manifest;
-            plan = await merge(manifest, true);
+            const suggestion = (await request("GET", "suggest", query, { seconds })).json();
+            // The comments of a failed suggestion say why it has no groups.
+            plan = suggestion.failures ? undefined : await merge(suggestion.manifest, true);
+            manifest = suggestion.manifest;
             return undefined;
         }
         async function apply() {

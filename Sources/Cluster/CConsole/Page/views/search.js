@@ -25,6 +25,15 @@ function close() {
 }
 
 /**
+ * A declaration has no page of its own, and shows on that of its bridge.
+ * @param {string} kind
+ * @param {string} name
+ */
+function pageOf(kind, name) {
+    return kind === "declaration" ? objectAddress("bridge", name.split("/", 2).join("/")) : objectAddress(kind, name);
+}
+
+/**
  * Asks anew: the list may still be that of fewer letters.
  * @param {Record<string, string>} values
  */
@@ -34,7 +43,7 @@ async function openFirst({ text }) {
     /** @type {SearchRow | undefined} */
     const first = answer?.json().items[0];
     if (!first) return;
-    go(objectAddress(first.kind, first.name));
+    go(pageOf(first.kind, first.name));
     close();
 }
 
@@ -52,7 +61,7 @@ function results({ items, count }) {
     const links = items.map(({ kind, name, addresses, origin }) =>
         h(
             "a",
-            { href: objectAddress(kind, name), onclick: close },
+            { href: pageOf(kind, name), onclick: close },
             origin ?? name,
             small([origin ? `${kind} ${name}` : kind, ...addresses.slice(0, 2)].join(" · ")),
         )

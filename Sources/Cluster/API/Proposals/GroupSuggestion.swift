@@ -1,15 +1,25 @@
 // SPDX-License-Identifier: Apache-2.0
 import Fields
-import Manifest
 import Topology
 import Wire
 
 /// Turns the observed traffic of some workloads into the narrowest security groups that allow it. Pure.
 struct GroupSuggestion {
     /// Workloads that get one group.
-    struct Subject {
+    struct Subject: Sendable {
+        /// How the user has named the workloads.
+        enum Selector: Sendable, Equatable {
+            case ports
+            /// The pattern of a declaration, such as `web-*`.
+            case pattern(String)
+            case group
+        }
+
         var group: String
         var ports: [Port]
+        var selector = Selector.ports
+        /// The inbound uses whose clients came from other networks.
+        var external: Set<TrafficProfile.Use> = []
         var uses: [TrafficProfile.Use: TrafficProfile.Evidence] = [:]
         /// The DNS names for which its workloads have resolved their servers.
         var names: [IPAddress: Set<DomainPattern>] = [:]
@@ -30,12 +40,11 @@ struct GroupSuggestion {
     }
 
     /// A service with more peers than this is opened to everybody.
-    private static let maxPeers = 32
+    static let maxPeers = 32
     private static let maxListedFailures = 10
+    private static let restriction = "admits only the outside clients that were seen"
 
-    let tenant: String
     let subjects: [Subject]
-    let topology: Topology
     /// The tenant's workloads by their configured and leased addresses.
     let workloads: [IPAddress: Port]
 
@@ -65,48 +74,23 @@ struct GroupSuggestion {
                     "\(subject.group) allows servers by name, so lookups of other names will fail. A name also opens other sites at its addresses."
                 )
             }
-            for port in subject.ports
-            where !port.takesDeclarations && !port.security.subtracting([subject.group]).isEmpty {
+            for rule in rules(of: subject, isInbound: true)
+            where rule["description"]?.text?.contains(Self.restriction) == true {
+                let service = [rule["protocol"], rule["port"]].compactMap { $0?.text }.joined(separator: " ")
                 found.append(
-                    "A merge keeps the other groups of \(port.path). Afterward: selvage set port \(port.path) security=\(subject.group)"
+                    "\(subject.group) admits to \(service) only the outside clients that were seen. For a public service, remove network from that rule."
                 )
             }
             return found
         }
     }
 
-    /// A fragment for `apply --merge`, with the groups and their members.
-    var manifest: String {
-        var lines = ["tenants:", "  \(quoted(tenant)):", "    securityGroups:"]
-        for subject in subjects {
-            lines.append("      \(quoted(subject.group)):")
-            for (key, isInbound) in [("in", true), ("out", false)] {
-                let rules = rules(of: subject, isInbound: isInbound)
-                lines += ["        \(key):" + (rules.isEmpty ? " []" : "")] + rules.map { "          - " + $0.yaml }
-            }
+    /// The new groups, for `securityGroups` of a manifest.
+    var groups: [Value.Member] {
+        subjects.map { subject in
+            let (inbound, outbound) = (rules(of: subject, isInbound: true), rules(of: subject, isInbound: false))
+            return .init(subject.group, ["in": .array(inbound), "out": .array(outbound)])
         }
-        lines.append("    bridges:")
-        let members = subjects.flatMap { subject in subject.ports.map { (port: $0, group: subject.group) } }
-        for (bridge, own) in Dictionary(grouping: members, by: \.port.path.device).sorted(by: { $0.key < $1.key }) {
-            var sections: [String: [String: Value]] = [:]
-            for (port, group) in own {
-                guard port.takesDeclarations else {
-                    sections["ports", default: [:]][port.path.name] = ["security": .string(group)]
-                    continue
-                }
-                // A merge replaces a whole declaration.
-                let name = topology.declarationName(for: port)
-                var declaration = topology.bridges[bridge]?.declaration(named: name) ?? WorkloadSettings(name: name)
-                declaration.security = [group]
-                sections["workloads", default: [:]][name] = declaration.value(.manifest)
-            }
-            lines.append("      \(quoted(bridge.name)):")
-            for (section, entries) in sections.sorted(by: { $0.key < $1.key }) {
-                lines.append("        \(section):")
-                lines += entries.sorted { $0.key < $1.key }.map { "          \(quoted($0.key)): \($0.value.yaml)" }
-            }
-        }
-        return lines.joined(separator: "\n") + "\n"
     }
 
     private func rules(of subject: Subject, isInbound: Bool) -> [Value] {
@@ -130,6 +114,7 @@ struct GroupSuggestion {
             } else if uses.count <= Self.maxPeers {
                 let peers = uses.map(\.key.peer).sorted().map(Value.text)
                 rule["network"] = peers.count == 1 ? peers[0] : .array(peers)
+                if uses.contains(where: { subject.external.contains($0.key) }) { remarks.append(Self.restriction) }
             } else {
                 remarks.append("\(uses.count) addresses were seen")
             }
