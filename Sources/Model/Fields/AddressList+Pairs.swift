@@ -3,6 +3,7 @@ import Wire
 
 /// Lines with two addresses. They may be a list, a network with its mask, or the ends of a range.
 extension AddressList {
+    /// A line that has several meanings.
     package struct AmbiguousLine: Error, Equatable {
         package var line: Int
         package var reason: String
@@ -44,7 +45,9 @@ extension AddressList {
         throws(AmbiguousLine) -> Int?
     {
         let isReserved = bits >> 24 == 0 || bits >> 24 == 255
-        for mask in [bits, ~bits] where bits != 0 {
+        // All zeros or all ones mean one address as one kind of mask, and the whole Internet as the other.
+        let isAmbiguous = bits == 0 || bits == .max && address & 0xff == 0
+        for mask in [bits, ~bits] where !isAmbiguous {
             if let length = netmaskLength(mask), isReserved || address & ~mask == 0 { return length }
         }
         guard isReserved else { return nil }
@@ -53,7 +56,7 @@ extension AddressList {
             remedy: "write the network as ADDRESS/LENGTH")
     }
 
-    /// Two ascending addresses are suspect if they span whole networks, or if the file has nothing but such lines.
+    /// Two ascending addresses are suspect if they span whole networks, or if the file has several such lines.
     private static func refuseRanges(in entries: [(line: Int, text: String)]) throws(AmbiguousLine) {
         var pairs: [(line: Int, first: IPAddress, last: IPAddress)] = []
         for index in entries.indices.dropFirst() where entries[index].line == entries[index - 1].line {
@@ -69,10 +72,8 @@ extension AddressList {
         func lastByte(_ address: IPAddress) -> UInt8 {
             address.v4.map { UInt8(truncatingIfNeeded: $0.bits) } ?? UInt8(truncatingIfNeeded: address.low)
         }
-        let isTable = pairs.count > 1 && 2 * pairs.count == entries.count
-        guard let pair = pairs.first(where: { isTable || lastByte($0.first) == 0 && lastByte($0.last) == 255 }) else {
-            return
-        }
+        let suspect = pairs.first { pairs.count > 1 || lastByte($0.first) % 4 == 0 && lastByte($0.last) % 4 == 3 }
+        guard let pair = suspect else { return }
         throw AmbiguousLine(
             line: pair.line, reason: "\(pair.first) and \(pair.last) may be two addresses, or the ends of a range",
             remedy: "write \(pair.first)-\(pair.last) for the range, or give each address its own line")
