@@ -102,7 +102,7 @@ package struct PacketCounts: Counts {
             "masks", { $0.datapath?.masks }, Metric("selvage_datapath_masks", "Distinct flow masks in the datapath.")),
         Counter(
             "simulated", { $0.threads.simulated },
-            Metric("selvage_packets_simulated_total", "Packets processed by the slow path (the topology simulation).")),
+            Metric("selvage_packets_simulated_total", "Upcalls whose path through the topology was simulated.")),
         Counter("installed", { $0.threads.installed }, changes("installed"), help: "Flows installed in the datapath."),
         Counter(
             "replaced", { $0.threads.replaced }, changes("replaced"),
