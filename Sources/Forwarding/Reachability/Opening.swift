@@ -31,6 +31,12 @@ package struct Opening: Codable, Sendable, Equatable {
     /// In a plan: the open connections that use it.
     package var connections: Int?
 
+    /// The services, with the family and source port that they need.
+    package var traffic: String {
+        let details = [family.map { "over \($0)" }, sourcePort.map { "from port \($0)" }].compactMap(\.self)
+        return ([services.joined(separator: ", ")] + details).joined(separator: " ")
+    }
+
     fileprivate var order: [String] {
         let ends: [String] = [from.kind, from.names.first ?? "", to.kind, to.names.first ?? ""]
         return Array([ends, services, from.addresses, to.addresses, rules, [family ?? ""]].joined())

@@ -47,6 +47,7 @@ package final class Replay {
         package var port: UInt16?
     }
 
+    /// What happens to one connection, over all choices.
     package struct Outcome {
         package var deliveries: Set<Delivery> = []
         /// Whether a rule drops the request or the reply, for any choice.

@@ -203,7 +203,8 @@ struct ListEditor {
 
 extension Value {
     fileprivate var replacement: Value? {
-        members.count == 1 && self["replace"]?.isArray == true ? self["replace"] : nil
+        guard members.count == 1, let whole = self["replace"] else { return nil }
+        return whole.isArray ? whole : whole.text.map { _ in .array([whole]) }
     }
     fileprivate var withoutID: Value { isObject ? Value(.object(members.filter { $0.key != "id" })) : self }
 }

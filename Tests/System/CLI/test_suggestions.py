@@ -9,8 +9,19 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from urllib.parse import urlencode
 
-from harness.lan import FAR, answers, ask, connect, host_address, say, serve
-from harness.shop import TCP, UDP, VM, subnets
+from cluster import SLOWNESS
+from harness.lan import (
+    FAR,
+    answers,
+    ask,
+    connect,
+    host_address,
+    say,
+    serve,
+    sh,
+    socket_at,
+)
+from harness.shop import TCP, UDP, VIP, VM, subnets
 from harness.waiting import wait_until
 from pytest import mark
 
@@ -135,3 +146,34 @@ def test_the_proposed_rule_admits_a_client_to_all_members(lan):
     denial = lan.get("n1", f"/v1/node/trace?{query}")[1]["denial"]
     post("edits?wait=true", {"edits": post("allow", {"connection": denial["connection"]})["edits"]})
     wait_until(lambda: members_reached(lan) == {"web-1", "web-2"}, "both members")
+
+
+def test_a_second_address_and_rare_health_checks_keep_working(lan, work):
+    lan.build(2)
+    web, desk = vms = [VM(lan, "web", "n1", 1, 11), VM(lan, "desk", "n2", 1, 12)]
+    sh(web.place, "ip address add 10.0.1.99/24 dev eth0")
+    lan.apply({"tenants": {"shop": {
+        "bridges": {"b1": {"subnet": subnets(1), "ports": {vm.name: vm.port for vm in vms}}},
+        "pools": {"www": {"members": [{"address": web.addresses[4], "port": 8080}], "healthCheck": {"type": "tcp", "port": 9000, "delay": 3600}}},
+        "routers": {"gw": {"links": ["b1"], "vips": [{"address": VIP[4], "port": 80, "pool": "www"}]}}}}})
+    answers("web", desk.place, "10.0.1.99", 8080)
+
+    with ThreadPoolExecutor(1) as pool:
+        watching = pool.submit(lan.ask, "n1", "suggest", "web", "--seconds", "2")
+        while not watching.done():
+            assert ask(desk.place, "10.0.1.99", 8080)
+            time.sleep(0.1)
+    print(watching.result())
+    assert "also sends from 10.0.1.99," in watching.result()
+    (work / "groups.yaml").write_text(watching.result())
+    lan.ask("n1", "apply", "--merge", str(work / "groups.yaml"), "--wait")
+    assert ask(desk.place, "10.0.1.99", 8080) and not ask(desk.place, "10.0.1.99", 53)
+
+    with socket_at(web.place, socket.AF_INET, TCP) as checked:
+        checked.bind(("", 9000))
+        checked.listen()
+        checked.settimeout(20 * SLOWNESS)
+        lan.ask("n1", "set", "pool", "shop/www", "healthCheck.delay=1")
+        connection, (source, _) = checked.accept()
+        connection.close()
+    assert source == "10.0.1.1"

@@ -86,6 +86,71 @@ struct ProposalTests {
         }
     }
 
+    @Test(arguments: [
+        ("{ type: tcp, port: 9000 }", ["tcp 9000"]), ("{ type: ping }", ["icmp 8"]),
+        ("{ type: udp }", ["udp 8080", "icmp 8"]),
+    ])
+    func `health checks pass even if the capture saw none`(check: String, services: [String]) async throws {
+        try await withShop { site, traffic in
+            try #require(
+                await site.merge("tenants: { shop: { pools: { www: { healthCheck: \(check) } } } }").status == 200)
+            let proposal = try await site.suggest("web-*", seeing: traffic)
+            try #require(await site.merge(proposal.manifest).status == 200)
+            let group = try #require(site.topology.securityGroups[DevicePath(tenant: "shop", name: "web-observed")])
+            let rules = group.inward.map { $0.value(.manifest) }.filter {
+                $0["network"]?.text?.hasPrefix("10.0.1.1") == true
+            }
+            let found = rules.map { "\($0["protocol"]?.text ?? "") \(($0["port"] ?? $0["icmp"])?.text ?? "")" }
+            #expect(Set(found) == Set(services), "\(proposal.manifest)")
+        }
+    }
+
+    @Test func `a first group allows a workload's further addresses, and is refused for further MACs`() async throws {
+        try await withShop { site, traffic in
+            try await site.start("vpn")
+            let port = try site.port("vpn")
+            let own = TrafficProfile.Sender(mac: port.mac, address: port.addresses[0].address)
+            let bridged = TrafficProfile.Sender(
+                mac: try #require(MACAddress("02:00:00:00:00:09")), address: own.address)
+            let routed = try (1...17).map {
+                TrafficProfile.Sender(mac: port.mac, address: try #require(IPAddress("10.8.0.\($0)")))
+            }
+            for (senders, reason) in [([own, bridged], "other MACs"), (routed, "many addresses")] {
+                let proposal = try await site.suggest("vpn", seeing: traffic, senders: Set(senders))
+                #expect(proposal.manifest == "" && proposal.failures.first?.contains(reason) == true)
+            }
+            let proposal = try await site.suggest("vpn*", seeing: traffic, senders: [own, routed[0]])
+            try #require(await site.merge(proposal.manifest).status == 200, "\(proposal.failures)")
+            #expect(try site.port("vpn").allowed.map(\.description) == ["10.8.0.1/32"])
+            try await site.start("vpn-2")
+            #expect(try site.port("vpn-2").allowed == [] && site.port("vpn-2").security == ["vpn-observed"])
+        }
+    }
+
+    @Test func `a second suggestion replaces the rules of the first`() async throws {
+        try await withShop { site, traffic in
+            for seen in [traffic, [traffic[0]]] {
+                let proposal = try await site.suggest("web-* db", seeing: seen)
+                try #require(proposal.failures == [])
+                try #require(await site.merge(proposal.manifest).status == 200, "\(proposal.manifest)")
+            }
+            #expect(Array(site.topology.securityGroups.values(of: "shop")).count == 4)
+            #expect(try site.services(of: site.port("db").path) == [])
+            #expect(try site.reaches(site.port("web-2").path, at: 80, from: traffic[0].party))
+        }
+    }
+
+    @Test func `an expectation about an old group holds for its successor`() async throws {
+        try await withShop { site, traffic in
+            try #require(
+                await site.merge("tenants: { shop: { expect: [group web reaches db tcp 5432] } }").status == 200)
+            let proposal = try await site.suggest("web-* db", seeing: traffic)
+            try #require(proposal.failures == [])
+            #expect(proposal.caveats.contains { $0.hasPrefix("The group web stays") })
+            #expect(await site.merge(proposal.manifest).status == 200)
+        }
+    }
+
     @Test func `the check finds cut connections and emptied pools`() async throws {
         try await withShop { site, traffic in
             let before = site.topology
@@ -93,7 +158,7 @@ struct ProposalTests {
                 tenants:
                   shop:
                     securityGroups: { other: { in: [{ protocol: tcp, port: 8080 }] } }
-                    bridges: { lan: { workloads: { web-*: { security: { replace: [other] } } } } }
+                    bridges: { lan: { workloads: { web-*: { security: { replace: other } } } } }
                 """
             try #require(await site.merge(moved).status == 200)
             let failures = TrafficCheck(of: "shop", observed: traffic).failures(
@@ -141,6 +206,14 @@ struct ProposalTests {
         try await withShop { site, traffic in
             let unpublished = try ConnectionAttempt(fromOutside: "198.51.100.7", port: 81)
             #expect(await site.allow(unpublished).status == 422)
+            let mistakes: [(String, Value, String)] = [
+                ("port", .integer(70_000), "65535"), ("from", "shop/lan/gone", "gone"),
+            ]
+            for (key, value, reason) in mistakes {
+                let answer = await site.client(.operator).call(
+                    "POST", "/v1/allow", ["connection": traffic[1].value.merging([key: value])])
+                #expect(answer.status == 422 && answer.text.contains(reason), "\(answer.text)")
+            }
             for role in [AccessRole.viewer, .tenant("other")] {
                 #expect(await site.allow(traffic[0], as: role).status == 403)
             }

@@ -50,10 +50,13 @@ extension Site {
         return ObservedTraffic(uses: uses)
     }
 
-    func suggest(_ words: String, seeing attempts: [ConnectionAttempt]) async throws -> GroupProposal {
+    func suggest(_ words: String, seeing attempts: [ConnectionAttempt], senders: Set<TrafficProfile.Sender> = [])
+        async throws -> GroupProposal
+    {
         let subjects = try TrafficEndpoints.subjects(named: words, of: "shop", in: topology)
         let watched = Set(subjects.flatMap(\.ports).map(\.path))
-        let traffic = ObservedTraffic(uses: capture(attempts).uses.filter { watched.contains($0.key) })
+        var traffic = ObservedTraffic(uses: capture(attempts).uses.filter { watched.contains($0.key) })
+        for port in watched { traffic.senders[port] = senders }
         let call = Call(caller: Caller(.key("caller"), role: .operator), path: .none, query: [:], body: ByteBuffer())
         return try await GroupProposal(for: subjects, traffic, closedToDomains: [], on: self, call)
     }

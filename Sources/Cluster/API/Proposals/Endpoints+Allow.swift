@@ -39,6 +39,11 @@ extension ChangeEndpoints {
         ) { [node] call in
             let attempt = try ConnectionAttempt(call.json["connection"] ?? .null, for: call)
             let topology = try await node.state(for: call).topology
+            let client = attempt.client
+            guard client.name == "outside" ? topology.routers[client.device] != nil : topology.ports[client] != nil
+            else {
+                throw APIError.invalid("connection", "comes from \(client), which isn't a port", "trace it again")
+            }
             let proposal = try await node.search(for: call.caller) {
                 try AllowProposal(for: attempt, in: topology, call, analyzed: node.forAnalysis)
             }
@@ -75,5 +80,8 @@ extension ConnectionAttempt {
         self.init(
             from: client, source: source, destination: destination, ipProtocol: ipProtocol, port: UInt16(text("port")),
             names: value["names"]?.items.compactMap(\.text) ?? [])
+        if port == nil, [IPProtocol.tcp, IPProtocol.udp, IPProtocol.sctp].contains(ipProtocol) {
+            throw APIError.invalid("connection", "needs a destination port up to 65535", "set its port key")
+        }
     }
 }

@@ -33,6 +33,7 @@ struct GroupProposal {
         let traffic = try await node.search(for: call.caller) {
             var traffic = captured
             traffic.trace(watched, workloads: Set(workloads.keys), in: analyzed, viewer: call.caller.tenant)
+            traffic.addHealthChecks(of: watched, workloads: workloads, in: analyzed)
             return traffic
         }
         for index in subjects.indices {
@@ -54,8 +55,13 @@ struct GroupProposal {
             return
         }
         do {
-            let sections = try GroupSuccession(of: subjects, tenant: tenant, in: topology).sections(
-                with: suggestion.groups)
+            var succession = GroupSuccession(of: subjects, tenant: tenant, in: topology)
+            for port in subjects.flatMap(\.ports) {
+                let addresses = try traffic.furtherAddresses(of: port, in: topology)
+                if !addresses.isEmpty { succession.allowed[port.path] = addresses }
+            }
+            caveats += succession.caveats
+            let sections = try succession.sections(with: suggestion.groups)
             let text =
                 Self.lines(of: ["tenants": Value(.object([.init(tenant, sections)]))]).joined(separator: "\n") + "\n"
             let check = TrafficCheck(of: tenant, observed: traffic.attempts)
@@ -74,7 +80,7 @@ struct GroupProposal {
         guard let impact else { return [] }
         let lists = [("Opens", impact.opens), ("Closes", impact.closes)].flatMap { verb, openings -> [String] in
             let lines = openings.prefix(Self.maxListedOpenings).map { opening in
-                "\(verb) \(opening.from.summary ?? "") -> \(opening.to.summary ?? ""): \(opening.services.joined(separator: ", "))"
+                "\(verb) \(opening.from.summary ?? "") -> \(opening.to.summary ?? ""): \(opening.traffic)"
             }
             let more = openings.count - lines.count
             return openings.isEmpty ? ["\(verb) nothing."] : lines + (more > 0 ? ["\(verb) \(more) more paths."] : [])
@@ -93,7 +99,8 @@ struct GroupProposal {
         return Dictionary(grouping: holders, by: \.0).compactMapValues { $0.count == 1 ? $0[0].1 : nil }
     }
 
-    /// Gives each subject a free name. Its workloads are split where one group would add some of them to a pool or a rule.
+    /// Gives each subject a free name, or that of its own earlier suggestion. Its workloads are split where one group would add
+    /// some of them to a pool or a rule.
     private static func subjects(_ wanted: [GroupSuggestion.Subject], of tenant: String, in topology: Topology)
         -> [GroupSuggestion.Subject]
     {
@@ -107,12 +114,23 @@ struct GroupProposal {
             let parts = Dictionary(grouping: ports) { topology.security(of: $0).intersection(named) }.values
             return parts.sorted { ($1.count, $0[0].path) < ($0.count, $1[0].path) }.map { ports in
                 let names = (1...).lazy.map { "\(subject.group.prefix(48))-observed" + ($0 == 1 ? "" : "\($0)") }
+                let name = earlierSuggestion(for: ports, in: topology) ?? names.first { taken.insert($0).inserted }
                 return GroupSuggestion.Subject(
-                    group: names.first { taken.insert($0).inserted } ?? subject.group, ports: ports,
+                    group: name ?? subject.group, ports: ports,
                     // A pattern can give later workloads only one group: that of the workloads which it decides now.
                     selector: parts.count > 1 ? .group : subject.selector)
             }
         }
+    }
+
+    /// The only group of these ports, if `suggest` has named it and no other port is in it.
+    private static func earlierSuggestion(for ports: [Port], in topology: Topology) -> String? {
+        let groups = Set(ports.flatMap(topology.security))
+        guard groups.count == 1, let name = groups.first,
+            String(name.reversed().drop(while: \.isNumber).reversed()).hasSuffix("-observed"),
+            topology.members(ofGroup: name, in: ports[0].path.device.tenant) == Set(ports.map(\.path))
+        else { return nil }
+        return name
     }
 
     /// YAML with a line for each rule, member and workload.

@@ -10,6 +10,8 @@ struct GroupSuccession {
     let tenant: String
     let topology: Topology
     let subjects: [GroupSuggestion.Subject]
+    /// The source addresses that port security must allow besides the ports' own.
+    var allowed: [PortPath: [IPAddress]] = [:]
     /// The new groups that take members of each old one.
     private let successors: [String: [String]]
 
@@ -21,7 +23,7 @@ struct GroupSuccession {
     init(of subjects: [GroupSuggestion.Subject], tenant: String, in topology: Topology) {
         var successors: [String: [String]] = [:]
         for subject in subjects {
-            for old in Set(subject.ports.flatMap(topology.security)) {
+            for old in Set(subject.ports.flatMap(topology.security)) where old != subject.group {
                 successors[old, default: []].append(subject.group)
             }
         }
@@ -50,10 +52,31 @@ struct GroupSuccession {
         return found
     }
 
+    /// The old groups that all their members leave.
+    private var vacated: Set<String> {
+        let moved = Set(subjects.flatMap(\.ports).map(\.path))
+        return Set(successors.keys.filter { topology.members(ofGroup: $0, in: tenant).isSubset(of: moved) })
+    }
+
+    var caveats: [String] {
+        let sources = allowed.sorted { $0.key < $1.key }.map { port, addresses in
+            "\(port) also sends from \(addresses.map(\.description).joined(separator: ", ")), so its allowed key lists that. "
+                + "Remove any address that isn't its own."
+        }
+        return sources
+            + vacated.sorted().map {
+                "The group \($0) stays, without running members. Delete it and the rules that name it once no stopped workload needs them."
+            }
+    }
+
     /// The tenant's sections of a manifest for `apply --merge`.
     ///
     /// - Parameter groups: the new groups.
     func sections(with groups: [Value.Member]) throws(Problem) -> Value {
+        let groups = groups.map { group -> Value.Member in
+            guard topology.securityGroups[DevicePath(tenant: tenant, name: group.key)] != nil else { return group }
+            return .init(group.key, Value(.object(group.value.members.map { .init($0.key, ["replace": $0.value]) })))
+        }
         let all: [(String, [Value.Member])] = [
             ("securityGroups", groups + groupRules), ("chains", try chains()), ("pools", pools),
             ("routers", try routers()), ("bridges", bridges),
@@ -67,6 +90,7 @@ struct GroupSuccession {
 
     private var groupRules: [Value.Member] {
         topology.securityGroups.values(of: tenant).sorted { $0.path < $1.path }.compactMap { group in
+            if subjects.contains(where: { $0.group == group.path.name }) { return nil }
             var lists: Value = [:]
             for (key, rules) in [("in", group.inward), ("out", group.outward)] {
                 let copies = rules.flatMap { rule -> [Value] in
@@ -181,16 +205,20 @@ struct GroupSuccession {
         return Set(groups.keys.map(\.device)).sorted().compactMap { path in
             guard let bridge = topology.bridges[path] else { return nil }
             let ports = topology.ports.ports(of: path).sorted { $0.path < $1.path }
-            let fixed = ports.filter { !$0.takesDeclarations }.compactMap { port in
-                groups[port.path].map { Value.Member(port.path.name, setting($0)) }
-            }
-            let declared = declarations(on: bridge, ports.filter(\.takesDeclarations), groups).sorted {
-                $0.key < $1.key
+            var fixed: [String: Value] = [:]
+            var declared = declarations(on: bridge, ports.filter(\.takesDeclarations), groups).mapValues(setting)
+            for port in ports {
+                let sources = allowed[port.path].map { Value.array($0.map(Value.text)) }
+                if !port.takesDeclarations, let group = groups[port.path] {
+                    fixed[port.path.name] = setting(group)
+                    fixed[port.path.name]?["allowed"] = sources
+                } else if let sources, let group = groups[port.path] {
+                    declared[topology.declarationName(for: port), default: setting(group)]["allowed"] = sources
+                }
             }
             var sections: Value = [:]
-            if !fixed.isEmpty { sections["ports"] = Value(.object(fixed)) }
-            if !declared.isEmpty {
-                sections["workloads"] = Value(.object(declared.map { .init($0.key, setting($0.value)) }))
+            for (key, entries) in [("ports", fixed), ("workloads", declared)] where !entries.isEmpty {
+                sections[key] = Value(.object(entries.sorted { $0.key < $1.key }.map { .init($0.key, $0.value) }))
             }
             return .init(path.name, sections)
         }
@@ -229,5 +257,13 @@ struct GroupSuccession {
             found[name] = group
         }
         return found
+    }
+}
+
+extension Topology {
+    /// The ports in a security group, also by their bridge's default.
+    func members(ofGroup name: String, in tenant: String) -> Set<PortPath> {
+        let all = bridges.keys.filter { $0.tenant == tenant }.flatMap(ports.ports(of:))
+        return Set(all.filter { security(of: $0).contains(name) }.map(\.path))
     }
 }

@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Fields
 import Reachability
 import Topology
 import Wire
@@ -13,14 +14,16 @@ struct ObservedTraffic: Sendable {
     var uses: [PortPath: Uses] = [:]
     /// The DNS names for which each workload has resolved its servers.
     var names: [PortPath: [IPAddress: Set<DomainPattern>]] = [:]
+    var senders: [PortPath: Set<TrafficProfile.Sender>] = [:]
     /// The inbound uses whose clients came from other networks.
     private(set) var external: Set<TrafficProfile.Use> = []
     /// The connections as their clients opened them. Those to a bridge's own services, such as DNS, are missing.
     private(set) var attempts: [ConnectionAttempt] = []
-    /// Uses beyond ``maxTraced``.
+    /// Uses beyond ``maxTraced``, or beyond the work that a replay may do.
     private(set) var untraced = 0
 
     private static let maxTraced = 4096
+    private static let maxFurtherAddresses = 16
 
     init(uses: [PortPath: Uses] = [:]) { self.uses = uses }
 
@@ -34,6 +37,10 @@ struct ObservedTraffic: Sendable {
         var known: Set<ConnectionAttempt> = []
         var explained: Set<Arrival> = []
         for (port, use, evidence) in samples {
+            if replay.isExhausted {
+                untraced += 1
+                continue
+            }
             var found: [ConnectionAttempt] = []
             if use.isInbound {
                 found = replay.attempts(reaching: port, from: use.peer, ipProtocol: use.ipProtocol, port: use.port)
@@ -74,6 +81,47 @@ struct ObservedTraffic: Sendable {
         }
     }
 
+    /// Adds the pools' health checks, which a short capture may miss. A member that fails them gets no connections.
+    ///
+    /// - Parameter workloads: the tenant's workloads by their addresses.
+    mutating func addHealthChecks(of watched: Set<PortPath>, workloads: [IPAddress: Port], in topology: Topology) {
+        let resolved = topology.resolved(on: nil) { _ in [] }
+        for router in resolved.routers.values where router.path.tenant == watched.first?.device.tenant {
+            let own = resolved.ports(of: router.path).filter { !$0.isMonitor }.flatMap(\.addresses)
+            for pool in resolved.monitored(by: router) {
+                guard let monitor = pool.monitor else { continue }
+                for member in pool.members {
+                    guard let server = member.selected ?? workloads[member.address]?.path, watched.contains(server)
+                    else { continue }
+                    // Behind another router, the source depends on the route.
+                    let connected = own.filter { $0.network.contains(member.address) }
+                    for source in (connected.isEmpty ? own : connected).map(\.address)
+                    where source.family == member.address.family {
+                        for use in monitor.uses(of: member, from: source) { note(use, .answered, at: server) }
+                    }
+                }
+            }
+        }
+    }
+
+    /// The source addresses that a workload needs in `allowed`, because its first security group switches port security on.
+    func furtherAddresses(of port: Port, in topology: Topology) throws(Problem) -> [IPAddress] {
+        guard topology.security(of: port).isEmpty, let seen = senders[port.path] else { return [] }
+        let macs = Set(seen.map(\.mac))
+        let own = port.addresses.map(\.address)
+        let further = Set(seen.map(\.address)).subtracting(own).filter {
+            !own.isEmpty && !$0.isUnspecified && $0.v6?.isLinkLocal != true
+        }
+        let hasOneMAC = port.awaitsMAC ? macs.count <= 1 : macs.isSubset(of: [port.mac])
+        guard hasOneMAC, further.count <= Self.maxFurtherAddresses else {
+            throw Problem(
+                port.key,
+                "sends from \(hasOneMAC ? "many addresses" : "other MACs than its own"), which a security group would block",
+                remedy: "first give it a group that allows all traffic, and list those sources in its allowed key")
+        }
+        return further.sorted()
+    }
+
     private struct Arrival: Hashable {
         var at: PortPath
         var use: TrafficProfile.Use
@@ -104,5 +152,19 @@ struct ObservedTraffic: Sendable {
         }
         untraced = max(0, samples.count - Self.maxTraced)
         return Array(samples.prefix(Self.maxTraced))
+    }
+}
+
+extension HealthMonitor {
+    fileprivate func uses(of member: PoolMember, from source: IPAddress) -> [TrafficProfile.Use] {
+        func use(_ ipProtocol: UInt8, _ port: UInt16?) -> TrafficProfile.Use {
+            TrafficProfile.Use(isInbound: true, ipProtocol: ipProtocol, port: port, peer: source)
+        }
+        let echo = source.family == .ipv4 ? use(IPProtocol.icmp, 8) : use(IPProtocol.icmpv6, 128)
+        return switch kind {
+        case .tcp, .http, .https: [use(IPProtocol.tcp, port ?? member.port)]
+        case .udp: [use(IPProtocol.udp, port ?? member.port), echo]
+        case .ping: [echo]
+        }
     }
 }

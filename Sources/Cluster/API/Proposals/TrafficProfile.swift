@@ -24,6 +24,12 @@ struct TrafficProfile {
         case failed
     }
 
+    /// The source of frames that the workload has sent.
+    struct Sender: Hashable {
+        var mac: MACAddress
+        var address: IPAddress
+    }
+
     private struct Tuple: Hashable {
         var ipProtocol: UInt8
         var ownPort: UInt16
@@ -47,6 +53,7 @@ struct TrafficProfile {
     }
 
     static let maxFlows = 100_000
+    private static let maxSenders = 256
     /// Clients use this port and higher ones on Linux, Windows and macOS.
     private static let firstEphemeralPort: UInt16 = 32_768
     /// Security groups have built-in rules for these.
@@ -59,6 +66,8 @@ struct TrafficProfile {
     private var recentPeers: Set<IPAddress> = []
     /// Frames of further connections, for which there was no room.
     private(set) var skipped = 0
+    /// Of untagged frames only, because port security allows any address in other VLANs.
+    private(set) var senders: Set<Sender> = []
 
     mutating func add(_ frame: [UInt8], isSent: Bool) {
         var layout = PacketLayout()
@@ -66,6 +75,9 @@ struct TrafficProfile {
         guard [EtherType.ipv4, EtherType.ipv6].contains(key.etherType), !key.etherDestination.isGroup,
             key.ipFragment != FragmentKind.later
         else { return }
+        if isSent, !key.hasVLAN, senders.count < Self.maxSenders {
+            senders.insert(Sender(mac: key.etherSource, address: key.ipSource))
+        }
         var tuple = Tuple(
             ipProtocol: key.ipProtocol, ownPort: 0, peer: isSent ? key.ipDestination : key.ipSource, peerPort: 0)
         var counter: WritableKeyPath<Direction, Int> = \.others

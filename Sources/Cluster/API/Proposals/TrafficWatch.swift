@@ -98,6 +98,7 @@ struct TrafficWatch {
         let (from, until) = (rfc3339(start), rfc3339(wallSeconds()))
         var traffic = ObservedTraffic(uses: profiles.mapValues(\.uses))
         traffic.names = names
+        traffic.senders = profiles.mapValues(\.senders)
         let tenant = subjects[0].ports[0].path.device.tenant
         let proposal = try await GroupProposal(
             for: subjects, traffic, closedToDomains: node.reports.agent.topology.networksClosedToDomains(of: tenant),

@@ -55,10 +55,6 @@ extension Opening {
         func words(_ end: End, _ preposition: String) -> String {
             (most > End.briefCount ? nil : end.summary) ?? end.words(preposition, most: most)
         }
-        let details = [family.map { "over \($0)" }, sourcePort.map { "from port \($0)" }].compactMap(\.self)
-        return [
-            words(from, "as"), words(to, "at"),
-            ([services.joined(separator: ", ")] + details).joined(separator: " "),
-        ]
+        return [words(from, "as"), words(to, "at"), traffic]
     }
 }
