@@ -29,7 +29,7 @@ OPEN_OPERATIONS = {"authorities", "join", "health", "ready", "openapi"}
 # Those that change something, or might by their method, and that a node's certificate may call.
 WRITES_WITH_NODE_CERTIFICATE = {"exchange-probes"}
 # The same for root on a worker. They affect only its own host, or nothing.
-WRITES_ON_WORKER = {"node-examination", "release-interface", "upgrade"}
+WRITES_ON_WORKER = {"node-examination", "propose-rules", "release-interface", "upgrade"}
 # These fail on a worker for another reason, which their error names.
 OTHER_REFUSALS = {"end-connection": "isn't tracked", "exchange-probes": "for nodes", "join": "doesn't belong", "revoke-node-credentials": "neither a removed node"}
 # All kinds of objects share their handlers, so bridges stand for the others.
@@ -45,6 +45,7 @@ REQUESTS = {
     "join": ("", {"token": "1", "secret": "11", "node": "1", "name": "new", "peerAddress": "192.0.2.9:1", "apiAddress": "192.0.2.9:2",
                   "version": "0.7.0", "certificateRequest": ""}),
     "node-release": ("?host=n1&interface=eth0", None),
+    "propose-rules": ("", {"connection": {"from": "t/x/x", "protocol": "tcp", "source": "10.0.0.5", "destination": "10.0.0.6", "port": 80}}),
     "put-rule": ("", {"action": "accept"}),
     "recover": ("", {"lost": ["n1"]}),
     "remove-node": ("?force=true", None),
@@ -63,7 +64,7 @@ tenants:
     securityGroups: { x: {} }
     addressGroups: { x: [192.0.2.77] }
     pools: { x: { members: [] } }
-    bridges: { x: { subnet: 10.0.0.0/24, ports: { x: {} } } }
+    bridges: { x: { subnet: 10.0.0.0/24, ports: { x: {}, y: { address: 10.0.0.6/24, security: x } } } }
 """
 
 
