@@ -262,6 +262,10 @@ def selectors(lan):
         pool.update(settings, members=[{"group": "web", "port": 80}])
         lan.apply({"tenants": {"shop": shop}})
         first = ask(lan.far, host_address(1), 80).split()[0]
+        if "persistence" in settings:
+            # A connection that overtakes the replicated affinity is balanced anew, and its member replaces the first.
+            packet = f"tcp {FAR[4]}:40000 > {host_address(2)}:80"
+            wait_until(lambda packet=packet: "session persistence" in lan.ask("n2", "trace", "outside", packet, "--host", "n2"), "the affinity at n2", 30)
         check(f"{settings} keeps a client on one member across hosts", all(serves(first, lan.far, host_address(host), 80) for host in (2, 1)))
 
 
