@@ -121,7 +121,12 @@ package struct ManifestWriter {
     }
 
     private func value(_ key: ObjectKey) -> Value? {
-        guard let object = topology[key]?.content, key.kind.since <= format, isWritten(key) else { return nil }
+        guard var object = topology[key]?.content, key.kind.since <= format, isWritten(key) else { return nil }
+        // This is an entry of a map, so no field declares its format.
+        if format < DomainPattern.format, var settings = object as? TenantSettings {
+            settings.lifetimes[.domains] = nil
+            object = settings
+        }
         var value = TopologyObject(object.exported(from: topology)).value(style)
         // Another cluster would encrypt it, like its zone `default`.
         if (object as? TunnelZone)?.encrypts == false, topology.zones["default"]?.encrypts == true {
