@@ -2,7 +2,6 @@
 
 import contextlib
 import re
-import select
 import socket
 import subprocess
 import threading
@@ -13,7 +12,7 @@ import pytest
 from cluster import SLOWNESS
 from harness.lan import answers, host_address, say, sh, socket_at
 from harness.shop import TCP, UDP, VIP, VM, both, tenant
-from harness.waiting import wait_until
+from harness.waiting import readable, wait_until
 from pytest import mark, param
 
 pytestmark = [mark.cluster, mark.alone]
@@ -134,7 +133,7 @@ def test_fragmented_sessions_keep_their_tuple_at_the_server(lan, sizes):
             requests = []
             for frontend, size in zip(targets, sizes):
                 client.sendto(bytes(size), frontend)
-                (server,), _, _ = select.select(servers, [], [], 10 * SLOWNESS)
+                [server] = readable(servers, 10 * SLOWNESS)
                 requests.append((frontend, server, *server.recvfrom(9000)))
             for frontend, server, data, sender in requests:
                 server.sendto(data, sender)

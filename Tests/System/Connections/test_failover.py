@@ -1,6 +1,5 @@
 """Open connections continue when their client comes in by another port: a standby L2 gateway, an uplink, or any bridge port."""
 
-import select
 import socket
 
 import pytest
@@ -9,6 +8,7 @@ from harness.edges import SECOND_VIP, Bond, Segment, Site, Uplinks, fail_back, f
 from harness.lan import sh, socket_at
 from harness.server_pool import PORT, exchange
 from harness.shop import TCP, UDP, VIP, address, upcalls
+from harness.waiting import readable
 from pytest import mark
 
 pytestmark = mark.cluster
@@ -105,6 +105,6 @@ def test_unanswered_sessions_by_two_uplinks_get_different_tuples(lan):
             # A lone request shifts the first gateway's round robin against the second's.
             for vip in [VIP[4]] if port % 5 == 0 else [VIP[4], SECOND_VIP[4]]:
                 client.sendto(b"?", (vip, PORT))
-                (listener,), _, _ = select.select(site.listeners, [], [], 10 * SLOWNESS)
+                [listener] = readable(site.listeners, 10 * SLOWNESS)
                 seen.append((listener, listener.recvfrom(9)[1]))
     assert len(set(seen)) == len(seen)

@@ -1,6 +1,5 @@
 """Connections through a provider's router with several uplinks, ECMP and asymmetric return."""
 
-import select
 import signal
 import socket
 import struct
@@ -12,7 +11,7 @@ from harness.lan import FAR, ask, sh, socket_at
 from harness.server_pool import FAMILIES, PORT, exchange
 from harness.shop import TCP, UDP, VM, subnets
 from harness.uplink_site import FLOATING, UPLINKS, VIP, UplinkSite
-from harness.waiting import wait_until
+from harness.waiting import readable, wait_until
 from pytest import mark, param
 
 pytestmark = mark.cluster
@@ -106,7 +105,7 @@ def test_replies_keep_their_nat_while_their_gateway_stalls(lan):
 
     def was_sent_twice_or_received(connection):
         retransmissions = connection.server.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 8)[2]
-        return retransmissions >= 2 or select.select([connection.client, connection.server], [], [], 0)[0]
+        return retransmissions >= 2 or readable([connection.client, connection.server], 0)
 
     lan.processes["n2"].send_signal(signal.SIGSTOP)
     try:

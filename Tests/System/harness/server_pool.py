@@ -1,6 +1,5 @@
 """Three hosts, a pool of two servers on n3, and connections whose both ends a test controls."""
 
-import select
 import socket
 import sqlite3
 from contextlib import closing
@@ -11,7 +10,7 @@ from cluster import SLOWNESS
 
 from harness.lan import socket_at
 from harness.shop import TCP, UDP, VM, both, tenant
-from harness.waiting import wait_until
+from harness.waiting import readable, wait_until
 
 PORT = 9000
 FAMILIES = {4: socket.AF_INET, 6: socket.AF_INET6}
@@ -75,7 +74,7 @@ class ServerPool:
         client.connect((destination, port))
         if protocol == UDP:
             client.send(b"?")
-        (listener,), _, _ = select.select(self.listeners, [], [], 10 * SLOWNESS)
+        [listener] = readable(self.listeners, 10 * SLOWNESS)
         server, seen = listener.accept() if protocol == TCP else (listener, listener.recvfrom(9)[1])
         server.settimeout(10 * SLOWNESS)
         connection = Connection(client, server, seen)

@@ -1,5 +1,7 @@
 """Waits for conditions. Deadlines are multiplied by SLOWNESS, which emulated guests set."""
 
+import select
+
 from cluster import wait_for
 
 
@@ -15,3 +17,15 @@ def comes_true(condition, seconds):
     except AssertionError:
         return False
     return True
+
+
+def readable(sockets, timeout):
+    """The sockets that have data within `timeout` seconds, which SLOWNESS doesn't multiply.
+
+    Echo servers of earlier tests keep their sockets, so a worker's descriptors can exceed the limit of `select.select`.
+    """
+    poller = select.poll()
+    for each in sockets:
+        poller.register(each, select.POLLIN)
+    ready = dict(poller.poll(timeout * 1000))
+    return [each for each in sockets if each.fileno() in ready]
