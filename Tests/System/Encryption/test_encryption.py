@@ -15,7 +15,7 @@ SCENES = subprocess.check_output([sys.executable, "-B", SYSTEM / "Encryption/enc
 @mark.needs("namespaces")
 @scripts(
     *(case("Encryption/encryption.py", scene, name=scene) for scene in SCENES),
-    case("Encryption/encryption.py", "sites", STEADY_SECONDS=120, name="sites-steady", marks=[mark.long]),
+    case("Encryption/encryption.py", "sites", STEADY_SECONDS=120, name="sites-steady", marks=[mark.long, mark.alone]),
 )
 def test_scene(script):
     script.run()
