@@ -16,6 +16,7 @@ from testbed import (
     POD_NETWORKS,
     ROOT,
     SERVICE_NETWORKS,
+    SOCKET,
     Testbed,
     is_running,
     node_addresses,
@@ -27,7 +28,6 @@ CHART = ROOT / "Packaging/helm/selvage"
 IMAGE = ROOT / ".build/image/selvage.tar"
 # On the loopback interface of the nodes' router.
 REGISTRY = "198.51.100.2:5000"
-SOCKET = "/run/selvage/selvage.sock"
 BALANCER_RANGES = ["192.0.2.100-192.0.2.110", "2001:db8::100-2001:db8::110"]
 
 

@@ -25,6 +25,7 @@ ROOT = HERE.parents[2]
 NODES = ("n1", "n2", "n3")
 POD_NETWORKS = ["10.244.0.0/16", "fd00:244::/64"]
 SERVICE_NETWORKS = ["10.96.0.0/16", "fd00:96::/112"]
+SOCKET = "/run/selvage/selvage.sock"
 DNS, DNS_LABELS = "10.96.0.10", {"k8s-app": "kube-dns"}
 CONTROL_PLANE = ("kube-apiserver", "etcd", "kube-controller-manager", "kube-scheduler")
 

@@ -8,9 +8,8 @@ from pathlib import Path
 
 from api import CNP, CRDS, is_ready
 from cluster_policies import CRD, TYPE
-from networks import SOCKET
 from probes import PROTOCOLS, Place, Servers, by_family
-from testbed import NODES, node_addresses, run, until
+from testbed import NODES, SOCKET, node_addresses, run, until
 
 PORTS = (80, 81, 82)
 # Starting a pod is expensive, so tests share these. Each has a namespace, a node, and the number of its named ports.

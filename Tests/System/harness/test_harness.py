@@ -182,3 +182,10 @@ def test_marked_tests_never_overlap(inner, marker):
             time.sleep(0.3)
             os.rmdir("busy")""")
     inner.expect(0, "4 passed", "-n", "2")
+
+
+def test_the_mock_kubernetes_cluster_needs_only_what_a_guest_has(work):
+    """Guests/run.sh copies these directories into a guest without the source tree or any Python package."""
+    directories = [shutil.copytree(SYSTEM / name, work / "opt/System" / name) for name in ("Kubernetes", "Cluster", "harness")]
+    search_path = os.pathsep.join(map(str, [work / "opt/System", *directories[:2]]))
+    processes.run(sys.executable, "-S", "-B", "-c", "import mock_forwarding, mock_watches", PYTHONPATH=search_path)
