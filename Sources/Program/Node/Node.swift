@@ -166,7 +166,7 @@ package final class Node: Sendable {
             RenumberingController(name: name, replica: replica, rpc: rpc, file: identityFile, runtime: runtime),
             RollbackController(
                 alarms: alarms, unconfirmed: { replica.withState { $0.trials } }, rollBack: responder.takeBack),
-            RosterController(replica: replica, rpc: rpc),
+            RosterController(replica: replica, rpc: rpc, authority: certificates.authority(of:)),
             try SnapshotController(replica: replica, agent: agent, configuration: configuration),
             StalePortController(name: name, replica: replica, hostThread: hostThread),
             StallController(agent: agent, alarms: alarms),

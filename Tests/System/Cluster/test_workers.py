@@ -57,12 +57,17 @@ def test_a_worker_runs_the_workloads_of_its_tenants(lan):
     answers("server", learning.place, server.addresses[4], 8080)
 
 
-def test_a_worker_that_was_off_finds_a_leader_that_it_has_never_heard_of(cluster):
+@mark.parametrize("has_started", [True, False], ids=["killed", "never-started"])
+def test_a_worker_that_was_off_finds_a_leader_that_it_has_never_heard_of(cluster, has_started):
     cluster.found("n1", "--restrict-workers")
     cluster.wait_until_ready("n1")
     assert cluster.status("n1")["restrictsWorkers"]
-    join_worker(cluster, "n2")
-    cluster.kill("n2")
+    if has_started:
+        join_worker(cluster, "n2")
+        cluster.kill("n2")
+    else:
+        # Such a node has no stored state, like one that crashes just after its first start.
+        cluster.run("cluster", "join", cluster.ask("n1", "cluster", "token", "--role", "learner"), *cluster.place("n2"))
     join_worker(cluster, "n3")
     cluster.ask("n1", "cluster", "promote", "n3")
     wait_until(lambda: cluster.ask("n3", "cluster", "token") and cluster.ask("n3", "cluster", "remove", "n1", "--yes"), "the removal of n1")

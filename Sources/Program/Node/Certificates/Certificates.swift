@@ -52,11 +52,14 @@ final class Certificates: Sendable {
 
     /// The node's certificate, in the form that the cluster records.
     var record: CertificateRecord {
-        let (certificate, trusted) = current.withLock { ($0.certificate, $0.trusted) }
-        let authority = trusted.first { $0.hasSigned(certificate) }
+        let certificate = current.withLock { $0.certificate }
         return CertificateRecord(
-            serial: certificate.serial, authority: authority.map { hexadecimal($0.fingerprint) } ?? "",
-            notAfter: certificate.notAfter)
+            serial: certificate.serial, authority: authority(of: certificate) ?? "", notAfter: certificate.notAfter)
+    }
+
+    /// The fingerprint of the trusted CA that has signed a certificate.
+    func authority(of certificate: Certificate) -> String? {
+        current.withLock { $0.trusted }.first { $0.hasSigned(certificate) }.map { hexadecimal($0.fingerprint) }
     }
 
     var key: PrivateKey { current.withLock { $0.key } }

@@ -11,6 +11,8 @@ import Topology
 struct RosterController: NodeService {
     let replica: Replica
     let rpc: PeerClient
+    /// The fingerprint of the trusted CA that has signed a certificate.
+    let authority: @Sendable (Certificate) -> String?
 
     var controllers: [Controller] { [Controller("roster", on: [.clusterChanged], reconcile)] }
 
@@ -45,12 +47,9 @@ struct RosterController: NodeService {
         guard let key = try? PrivateKey(), let request = try? CertificateRequest(key: key, commonName: "proof"),
             let pem = try? await rpc.call(node, PeerCalls.signCertificate, request.pem),
             let certificate = try? Certificate(pem: pem), certificate.isFor(key),
-            PeerIdentity(certificate)?.node == replica.id
+            PeerIdentity(certificate)?.node == replica.id, let signer = authority(certificate)
         else { return false }
-        let state = replica.state
-        return state.authorities.values.contains {
-            !state.isKnownToFormerVoter($0.fingerprint)
-                && (try? Certificate(pem: $0.certificate))?.hasSigned(certificate) == true
-        }
+        // A node that has only just joined has an empty state. It knows the CAs and the roster from its join.
+        return !replica.state.isKnownToFormerVoter(signer) && !replica.roster.exposedAuthorities.contains(signer)
     }
 }
