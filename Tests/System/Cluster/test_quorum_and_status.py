@@ -7,7 +7,7 @@ import subprocess
 from cluster import SLOWNESS
 from harness.gateway_site import GatewaySite
 from harness.lan import answers, connect, sh, socket_at
-from harness.shop import TCP, VM, address, subnets, tenant
+from harness.shop import TCP, UDP, VM, address, report, subnets, tenant
 from harness.waiting import wait_until
 from pytest import mark
 
@@ -22,23 +22,45 @@ def await_problem(lan, host, words):
     return wait_until(lambda: next(line for line in problems(lan, host) if words in line), f"the problem '{words}'", 30 * SLOWNESS, pause=0.3)
 
 
-def test_snat_carries_on_while_one_of_two_hosts_is_off(lan):
+@mark.parametrize("has_lent_block", [False, True], ids=["rows", "lent-block"])
+def test_snat_carries_on_while_one_of_two_hosts_is_off(lan, has_lent_block):
     lan.build(2)
     client, server = VM(lan, "client", "n1", 1, 11), VM(lan, "server", "n1", 2, 11)
     shop = tenant([client, server])
     shop["routers"]["gw"] = {"links": ["b1", "b2"], "nat": [{"outPort": "gw/b2", "action": f"snat {address(2, 200)}"}]}
     lan.apply({"tenants": {"shop": shop}})
-    answers(f"server {address(2, 200)}", client.place, server.addresses[4], 8080)
+    listener = socket_at(server.place, socket.AF_INET, TCP)
+    listener.bind(("", 9000))
+    listener.listen()
+
+    def external_port():
+        with connect(client.place, server.addresses[4], 9000):
+            connection, (_, port) = listener.accept()
+            connection.close()
+        return port
+
+    def gets_lent_port():
+        return report(lan, "state", f"{address(2, 200)}:{external_port()}", "--host", "n1")["n1"]["lent"]
+
+    def reserved_ports():
+        ranges = [text.split("-") for pool in report(lan, "state", "--host", "n1")["n1"]["ports"] for text in pool["ports"]]
+        return sum(int(last) - int(first) + 1 for first, last in ranges)
+
+    def await_slow_path():
+        answers(f"server {address(2, 200)}", client.place, server.addresses[4], 8080, UDP)
+
+    await_slow_path()
+    wait_until(lambda: reserved_ports() > 10_000, "the host's share of the SNAT ports", 30 * SLOWNESS)
+    if has_lent_block:
+        wait_until(gets_lent_port, "a lent block", 20 * SLOWNESS)
     subprocess.run(["ip", "link", "set", "to-n2", "down"], check=True)
     lan.kill("n2")
     lan.restart("n1")
-    answers("server", client.place, server.addresses[4], 8080)
-    with socket_at(server.place, socket.AF_INET, TCP) as listener:
-        listener.bind(("", 9000))
-        listener.listen()
+    # A lent block works at once, but the node waits three seconds for a leader before it reuses its other ports.
+    await_slow_path()
+    with listener:
         for _ in range(10_000):
-            with connect(client.place, server.addresses[4], 9000):
-                listener.accept()[0].close()
+            external_port()
 
 
 @mark.parametrize("family", [4, 6])
