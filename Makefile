@@ -76,7 +76,8 @@ test-all: DEPTH = full
 test-all: need-root setup-test-all tests test-image  ## all tests at full depth with a new seed; RERUN=unfinished or RERUN=failed continues
 	$(if $(RERUN),,mkdir -p $(RESULTS) && echo $${SELVAGE_SEED:-$$(date +%s)0000} >$(RESULTS)/seed)
 	SELVAGE_SEED=$$(cat $(RESULTS)/seed) $(PYTEST)
-	$(if $(filter x86_64,$(MACHINE)),$(MAKE) cluster DATAPATH=kernel DEPTH=full RERUN= ONLY='test_half_closed or test_upcall_backlog or test_conntrack_dumps or test_mtu')
+	$(if $(filter x86_64,$(MACHINE)),$(MAKE) cluster DATAPATH=kernel DEPTH=full RERUN= \
+		ONLY='test_half_closed or test_upcall_backlog or test_conntrack_dumps or test_mtu or test_domains or test_egress_ips')
 	$(if $(filter x86_64,$(MACHINE)),SELVAGE_SEED=$$(cat $(RESULTS)/seed) $(MAKE) parity DATAPATH=kernel \
 		RERUN=$(if $(wildcard .build/test-results/parity-kernel/progress.txt),$(RERUN)))
 

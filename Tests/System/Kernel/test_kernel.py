@@ -37,12 +37,6 @@ def test_upcall_backlog(logs):
     run(*UML, ROOT / ".ci/pytest", SYSTEM / "Connections/test_upcall_backlog.py", DATAPATH="kernel", SELVAGE_RESULTS=logs, SLOWNESS=2)
 
 
-@mark.long
-@mark.parametrize("module", ["test_domains.py", "test_egress_ips.py"])
-def test_egress(module, logs):
-    run(*UML, ROOT / ".ci/pytest", SYSTEM / "Egress" / module, "-m", "not long", DATAPATH="kernel", SELVAGE_RESULTS=logs, SLOWNESS=4)
-
-
 @scripts(case("Encryption/encryption.py", "unable"))
 def test_without_xfrm(script):
     script.run(prefix=UML)
