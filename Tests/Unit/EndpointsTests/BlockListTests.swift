@@ -96,6 +96,38 @@ struct BlockListTests {
     }
 
     @Test(arguments: [
+        ("gw/lan", "subnets 10.0.2.0/24, 10.0.3.0/24,"), ("gw/lan, gw/inner", "subnet 10.0.2.0/24,"),
+        ("gw/lan, gw/db", "subnet 10.0.3.0/24,"), ("gw/lan, gw/db, gw/inner", nil),
+    ])
+    func `a list warns of the subnets behind the links that its rule doesn't exempt`(
+        exempt: String, expected: String?
+    ) async throws {
+        let manifest = """
+            tenants:
+              shop:
+                addressGroups: { blocked: [10.0.0.0/8] }
+                chains: { edge: [{ sourceGroup: blocked, notInPort: [\(exempt)], action: drop }] }
+                bridges:
+                  lan: { subnet: 10.0.1.0/24 }
+                  db: { subnet: 10.0.2.0/24 }
+                  far: { subnet: 10.0.3.0/24 }
+                  unlinked: { subnet: 10.0.4.0/24 }
+                routers:
+                  gw:
+                    links: [lan, db, { router: inner, name: inner, address: 192.0.2.1/30, peer: 192.0.2.2/30 }]
+                    inbound: edge
+                  inner: { links: far }
+            """
+        try await Site.with(shop) { site in
+            let answer = await site.apply(manifest)
+            let text = answer.text.replacing("\\/", with: "/")
+            try #require(answer.status == 200, "\(text)")
+            #expect(text.contains("covers") == (expected != nil), "\(text)")
+            if let expected { #expect(text.contains("own \(expected) so"), "\(text)") }
+        }
+    }
+
+    @Test(arguments: [
         ("1.2.3.0 255.255.255.0", ["1.2.3.0/24"]), ("1.2.3.0,255.255.255.0", ["1.2.3.0/24"]),
         ("1.2.3.0/255.255.255.0", ["1.2.3.0/24"]), ("1.2.3.0 0.0.0.255", ["1.2.3.0/24"]),
         ("1.2.3.4\t255.255.255.255", ["1.2.3.4/32"]), ("224.0.0.0 240.0.0.0", ["224.0.0.0/4"]),
