@@ -168,6 +168,7 @@ def sctp(k):
     service = k.service([b], ports=[{"name": "sctp", "protocol": "SCTP", "port": 8000, "targetPort": 80}])
     k.policy(d, egress=[{"ports": [{"protocol": "SCTP", "port": 81}]}])
     isolate(k, [a, c], b, 80, protocols=["SCTP"])
+    expect("the forbidden client is isolated", probes([d], k.pods("f"), 81, BLOCKED))
     for family in FAMILIES:
         with endpoint(b, family) as server:
             server.listen()
@@ -269,4 +270,8 @@ def forwarding(lan):
                 print(f"FAILED  {name}: {traceback.format_exc()}", flush=True)
                 failed.append(name)
             k.clear(CNP, "networkpolicies", "services", "endpointslices")
+            # Otherwise the next step could take this step's policies for its own.
+            pods, [other] = k.pods("abcde"), k.pods("f")
+            expect(f"the policies of {name} are gone", probes(pods, [other], 81, [other]) +
+                   [probe for pod in pods for probe in probes([other], [pod], 81, [pod])])
     assert not failed, f"these steps failed: {failed}"
