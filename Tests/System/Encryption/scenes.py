@@ -301,8 +301,10 @@ def sites(listener, *hosts):
     check("status is green", soon(lambda: hosts[0].selvage("status --strict"), "a green status"))
     # A busy computer stands still for longer than probes wait, so this is for runs that have it to themselves.
     if seconds := int(os.environ.get("STEADY_SECONDS", "0")):
+        # A tunnel to a host that has joined, but whose node hasn't started within three seconds, has already counted as failed.
+        before = [[tunnel["failures"] for tunnel in host.tunnels()] for host in hosts]
         time.sleep(seconds)
-        check(f"no tunnel has failed from the founding to {seconds} s later", not any(t["failures"] for host in hosts for t in host.tunnels()))
+        check(f"no tunnel has failed in {seconds} s", before == [[tunnel["failures"] for tunnel in host.tunnels()] for host in hosts])
     stream.end()
     check("the listener reads nothing", not listener.take())
 
