@@ -87,8 +87,9 @@ class Server:
         """A machine behind the interface tap0."""
         machine = Place()
         machine.cable("eth0", self.network, "tap0")
-        self.network.run("ip", "link", "set", "tap0", "up")
+        # Like a VM, it has its MAC before its first frame. Workloads/test_learned_macs.py covers a later change.
         machine.run("ip", "link", "set", "eth0", "address", f"52:54:00:00:00:{address[-2:]}")
+        self.network.run("ip", "link", "set", "tap0", "up")
         machine.run("ip", "address", "add", f"{address}/24", "dev", "eth0")
         return machine
 
