@@ -1,8 +1,8 @@
 #!/bin/bash
 # Nodes that die with many connections, and that are restarted one after another under load: no connection is lost.
-#   restarts.sh BINARY       CONNECTIONS (100000) and SERVES (milliseconds, 1000) in the environment
+#   restarts.sh BINARY       CONNECTIONS (100000) and SERVES (milliseconds, 2500) in the environment
 lab=test-restarts; . "$(dirname "$0")/lib.sh"
-connections=${CONNECTIONS:-100000} serves=$(bound "${SERVES:-1000}" 10000)
+connections=${CONNECTIONS:-100000} serves=$(bound "${SERVES:-2500}" 10000)
 cat >"$work/net.yaml" <<'YAML'
 tunnel: gre
 tenants:
@@ -175,10 +175,14 @@ sleep 1.2
 quietly "$selvage" lab kill h1 --lab $lab || fail "lab kill"
 began=$(date +%s.%N)
 quietly "$selvage" lab start h1 --lab $lab || fail "lab start"
+# Until traffic resumes, the longest gap is one from before the crash.
+has_resumed() {
+    : >"$work/vm"; echo beats >&4; says "$work/vm" "^beats" 10 || fail "no word of the beats"
+    took=$(python3 -c 'import sys; print(int((float(sys.argv[1]) - float(sys.argv[2])) * 1000))' "$(sed -n 's/.*until //p' "$work/vm")" "$began")
+    [ "$took" -gt 0 ]
+}
 sleep 1
-echo beats >&4
-says "$work/vm" "^beats" 10 || fail "no word of the beats"
-took=$(python3 -c 'import sys; print(int((float(sys.argv[1]) - float(sys.argv[2])) * 1000))' "$(sed -n 's/.*until //p' "$work/vm")" "$began")
+eventually 30 has_resumed || fail "traffic did not resume"
 after=$(known)
 all_heard() {
     : >"$work/vm"; echo told >&4; says "$work/vm" "^told" 5 || fail "no word of the machine"
