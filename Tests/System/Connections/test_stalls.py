@@ -13,7 +13,7 @@ from cluster import DATAPATH, SLOWNESS
 from harness.lan import FAR, answers, connect, say, sh
 from harness.shop import PROTOCOLS, TCP, UDP, VM, address, both, subnets, tenant
 from harness.stalls import cpu_starvation, paused_nodes, total_loss
-from harness.waiting import wait_until
+from harness.waiting import comes_true, wait_until
 from pytest import mark, param
 
 pytestmark = [mark.cluster, mark.alone]
@@ -283,8 +283,5 @@ def test_a_checking_node_that_falls_behind_moves_no_session(site):
     bystanders = {key: site.clients[key] for key in site.checked_sessions() if key[0] != checker and site.clients[key].server != f"server-{checker}"}
     # The packet thread gets less than half of the CPU time that it needs.
     site.renice(checker, 5)
-    deadline = time.monotonic() + 300
     with cpu_starvation():
-        while time.monotonic() < deadline:
-            assert not [key for key, client in bystanders.items() if len(client.replies) > 1]
-            time.sleep(1)
+        assert not comes_true(lambda: any(len(client.replies) > 1 for client in bystanders.values()), 300), "a session has moved"
