@@ -29,7 +29,7 @@ def test_scenes(script):
 
 
 @mark.needs("root", "systemd-nspawn", "mmdebstrap")
-@mark.parametrize("number", [param(number, marks=[mark.long] * (number >= 3)) for number in range(100)])
+@mark.parametrize("number", [param(number, marks=[mark.long] * (number > 0)) for number in range(100)])
 def test_generated_host(number):
     SEARCH.run(SEED + number)
 

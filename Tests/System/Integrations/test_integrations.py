@@ -24,7 +24,8 @@ def test_lintian(work):
 
 
 @mark.integrations
-@scripts(case("Integrations/compose.py"), *(case(f"Integrations/{name}.py", marks=[mark.long]) for name in [*PROGRAMS, "unattended"]))
+@mark.long
+@scripts(*(case(f"Integrations/{name}.py") for name in ["compose", *PROGRAMS, "unattended"]))
 def test_with(script):
     script.run()
 

@@ -10,10 +10,11 @@ pytestmark = [mark.kernel, mark.heavy, mark.needs("root", "linux.uml"), mark.tim
 UML = [SYSTEM / "Kernel/uml", "-t", 720]
 # With the first seed, a host runs health checks for a long time without a leader.
 MISHAP_SEEDS = [717174269, *range(SEED, SEED + 5)]
+LABS_IN_CI = ["dual-stack", "load-balancer", "nat", "two-tenants", "vlan-trunk"]
 
 
 @scripts(
-    case("Kernel/labs.sh"),
+    case("Kernel/labs.sh", *by_depth(LABS_IN_CI, []), name="labs"),
     case("Kernel/expired.sh"),
     case("Kernel/offloads.sh", "userspace", name="offloads-userspace"),
     case("Kernel/others.sh"),

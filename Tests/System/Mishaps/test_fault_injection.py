@@ -6,10 +6,10 @@ from harness.scripts import case, scripts
 from harness.settings import SEED
 from pytest import mark
 
-CI_SEEDS = os.environ.get("FAULT_SEEDS", os.environ.get("MISHAPS", "2 5 17")).split()
+CI_SEEDS = os.environ.get("FAULT_SEEDS", os.environ.get("MISHAPS", "2")).split()
 # With the first seed, a node does SNAT after it started without a leader. In 24 consecutive seeds, each kind of fault
 # occurs alone.
-LONG_SEEDS = [17984381640005, *range(SEED, SEED + 24)]
+LONG_SEEDS = [17984381640005, 5, 17, *range(SEED, SEED + 24)]
 KNOWN_DEFECTS = {
     17984647350000: "a node that restarts without a leader checks only its own pool members, and the other hosts, "
                     "which can reach it, don't check theirs",
