@@ -6,7 +6,6 @@ from pytest import mark
 pytestmark = [mark.kubernetes, mark.alone, mark.needs("root", "containerd", "runc", "busybox", "nft", "iptables")]
 
 
-@mark.long
 @mark.userspace
 @mark.needs("podman", "docker-registry", "umoci")
 @mark.timeout(1200, func_only=True)
