@@ -44,30 +44,35 @@ def servers(number):
     return [server(number, family) for family in FAMILIES]
 
 
-def trace(lan, packet):
+def trace(lan, packet, tenant="acme"):
     try:
-        return lan.ask("n1", "trace", "acme/b1/vm", packet)
+        return lan.ask("n1", "trace", f"{tenant}/b1/vm", packet)
     except Refused as error:
         return str(error)
+
+
+def start_hosts(lan):
+    if lan.datapath != "kernel":
+        lan.start = functools.partial(lambda start, name, **options: start(name, "--threads", "2", **options), lan.start)
+    lan.build(2, far_serves=False)
+    for family, network in NETWORKS.items():
+        sh(lan.router, f"ip route add {network} via {FAR[family]}")
+        sh(lan.far, f"ip route add local {network} dev lo")
+    serve(lan.far, "far", 80).listen(4096)
+    serve(lan.far, "far", 81)
+    for own in (own for number in range(1, 4) for own in servers(number)):
+        sh(lan.far, f"ip address add {own} dev lo" + " nodad" * (":" in own))
+        serve(lan.far, "far", 80, UDP, own)
+    lan.resolver = Resolver(lan.router, ROUTER[4], {})
+    return lan
 
 
 class Site:
     """`vm` and `neighbor` may reach PATTERNS at port 80, by a security group or by an egress chain. `db` accepts everybody."""
 
-    def __init__(self, lan, kind):
-        self.lan, self.kind = lan, kind
-        if lan.datapath != "kernel":
-            lan.start = functools.partial(lambda start, name, **options: start(name, "--threads", "2", **options), lan.start)
-        lan.build(2, far_serves=False)
-        for family, network in NETWORKS.items():
-            sh(lan.router, f"ip route add {network} via {FAR[family]}")
-            sh(lan.far, f"ip route add local {network} dev lo")
-        serve(lan.far, "far", 80).listen(4096)
-        serve(lan.far, "far", 81)
-        for own in (own for number in range(1, 4) for own in servers(number)):
-            sh(lan.far, f"ip address add {own} dev lo" + " nodad" * (":" in own))
-            serve(lan.far, "far", 80, UDP, own)
-        self.resolver = Resolver(lan.router, ROUTER[4], {
+    def __init__(self, lan, kind, name="acme"):
+        self.lan, self.kind, self.name, self.resolver = lan, kind, name, lan.resolver
+        self.resolver.reset({
             "mirror.example.org": servers(1), "git.example.com": servers(2), "other.example.net": servers(3), "example.org": servers(4)})
         filters = {"security": "build"} if kind == "group" else {"security": "open", "egress": "leaving"}
         self.vm, self.neighbor = VM(lan, "vm", "n2", 1, 11, **filters), VM(lan, "neighbor", "n2", 1, 12, **filters)
@@ -91,7 +96,7 @@ class Site:
             neighbor_discovery = [{"protocol": "icmpv6", "icmp": kind, "action": "accept"} for kind in (135, 136)]
             accepted = [rule | {"action": "accept"} for rule in rules]
             self.tenant["chains"] = {"leaving": [*accepted, *neighbor_discovery, {"id": "rest", "action": "drop"}]}
-        return self.lan.apply({"tenants": {"acme": self.tenant}})
+        return self.lan.apply({"tenants": {self.name: self.tenant}})
 
     def resolve(self, name, family=4, kind=UDP, vm=None):
         return lookup((vm or self.vm).place, address(1, 1, family), name, family, kind)
@@ -109,13 +114,24 @@ class Site:
 
 @fixture
 def site(lan, request):
-    return Site(lan, getattr(request, "param", "group"))
+    return Site(start_hosts(lan), getattr(request, "param", "group"))
 
 
-@EITHER
-def test_an_address_opens_for_the_port_that_resolved_it(site):
+@fixture(scope="module")
+def shared_hosts(module_lan):
+    return start_hosts(module_lan)
+
+
+@fixture
+def shared_site(shared_lan, request):
+    return Site(shared_lan, getattr(request, "param", "group"), shared_lan.tenant)
+
+
+@mark.parametrize("shared_site", ["group", "chain"], indirect=True)
+def test_an_address_opens_for_the_port_that_resolved_it(shared_site):
+    site = shared_site
     site.assert_closed(servers(1) + servers(2))
-    assert "resolved no names" in trace(site.lan, f"tcp to {server(1)}:80")
+    assert "resolved no names" in trace(site.lan, f"tcp to {server(1)}:80", site.name)
     for family in FAMILIES:
         for number, name, transport in (1, "MIRROR.example.org", UDP), (2, "git.example.com", TCP):
             assert site.resolve(name, family, transport) == [server(number, family)]
@@ -129,7 +145,7 @@ def test_an_address_opens_for_the_port_that_resolved_it(site):
         for number, name in (3, "other.example.net"), (4, "example.org"):
             assert site.resolve(name, family, transport) == (NXDOMAIN if site.kind == "group" else [server(number, family)])
     assert ("other.example.net" in site.resolver.queries) == (site.kind == "chain")
-    assert site.resolve("db.b2.acme.internal") == [site.db.addresses[4]]
+    assert site.resolve(f"db.b2.{site.name}.internal") == [site.db.addresses[4]]
     site.assert_closed(servers(3) + servers(4))
 
     # A rule to any address turns the filter off, and a new rule applies to earlier lookups.
@@ -269,8 +285,9 @@ def test_names_are_read_from_disk_when_no_other_host_runs(site):
 
 
 @mark.needs("musl-gcc", "gcc")
-def test_search_lists_of_glibc_and_musl(site, work):
-    (work / "resolv.conf").write_text(f"nameserver {address(1, 1)}\nsearch corp.test svc.corp.test acme.internal\noptions ndots:5\n")
+def test_search_lists_of_glibc_and_musl(shared_site, work):
+    site = shared_site
+    (work / "resolv.conf").write_text(f"nameserver {address(1, 1)}\nsearch corp.test svc.corp.test {site.name}.internal\noptions ndots:5\n")
     for vm, compiler in (site.vm, ["gcc"]), (site.neighbor, ["musl-gcc", "-static"]):
         subprocess.run([*compiler, "-o", work / "resolve", Path(__file__).with_name("resolve.c")], check=True)
 
@@ -286,14 +303,15 @@ def test_search_lists_of_glibc_and_musl(site, work):
     assert set(site.resolver.queries) == {"mirror.example.org"}
 
 
-def test_a_port_at_its_limit_gets_servfail(site):
+def test_a_port_at_its_limit_gets_servfail(shared_site):
+    site = shared_site
     limit, size = 16_384, 2048
     for part in range(limit // size + 1):
         site.resolver.zone[f"s3-{part}.example.org"] = [server(number) for number in range(1 + part * size, 1 + (part + 1) * size)]
     for part in range(limit // size):
         assert len(site.resolve(f"s3-{part}.example.org", kind=TCP)) == size
     assert site.resolve(f"s3-{limit // size}.example.org", kind=TCP) == SERVFAIL
-    site.lan.alarm("n2", "capacity", "resolved names at port acme/b1/vm")
+    site.lan.alarm("n2", "capacity", f"resolved names at port {site.name}/b1/vm")
     for number in 1, limit:
         site.open(server(number)).close()
     assert site.resolve("git.example.com", vm=site.neighbor) == [server(2)]
@@ -350,10 +368,10 @@ def test_reports_show_names(site):
     assert "only if resolved for *.example.org git.example.com" in lan.ask("n1", "reach", "acme/b1/vm", "outside")
 
 
-def test_suggest_writes_the_names_that_a_workload_needed(site, work):
-    lan = site.lan
+def test_suggest_writes_the_names_that_a_workload_needed(shared_site, work):
+    site, lan = shared_site, shared_site.lan
     site.tenant["securityGroups"]["build"] = {}
-    lan.apply({"tenants": {"acme": site.tenant}})
+    lan.apply({"tenants": {site.name: site.tenant}})
     site.resolver.zone |= {"www.example.org": "edge.cdn.test", "edge.cdn.test": servers(5)}
 
     def work_as_usual():
@@ -372,7 +390,7 @@ def test_suggest_writes_the_names_that_a_workload_needed(site, work):
     assert "domains: [mirror.example.org, www.example.org]" in manifest
     (work / "suggested.yaml").write_text(manifest)
     lan.ask("n1", "apply", "--merge", str(work / "suggested.yaml"), "--wait")
-    lan.ask("n1", "set", "port", "acme/b1/vm", "security=vm-observed", "--wait")
+    lan.ask("n1", "set", "port", f"{site.name}/b1/vm", "security=vm-observed", "--wait")
     work_as_usual()
     assert site.resolve("git.example.com") == NXDOMAIN
     site.assert_closed([server(3)])

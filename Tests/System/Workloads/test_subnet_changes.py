@@ -12,8 +12,19 @@ from pytest import mark
 pytestmark = [mark.cluster, mark.needs("nft")]
 
 
-def manifest(subnet, link="lan", **bridge):
-    return {"tenants": {"shop": {
+@pytest.fixture(scope="module")
+def shared_hosts(module_lan):
+    module_lan.build(1)
+    return module_lan
+
+
+@pytest.fixture
+def lan(shared_lan):
+    return shared_lan
+
+
+def manifest(lan, subnet, link="lan", **bridge):
+    return {"tenants": {lan.tenant: {
         "bridges": {"lan": {"subnet": subnet, "dhcp": True, "dns": True, **bridge}},
         "routers": {"gw": {"links": [link], "outside": "hosts"}}}}}
 
@@ -26,7 +37,7 @@ def change(lan, *arguments):
 
 def apply(lan, *arguments, **options):
     file = Path(lan.directory, "change.yaml")
-    file.write_text(json.dumps(manifest(*arguments, **options)))
+    file.write_text(json.dumps(manifest(lan, *arguments, **options)))
     return change(lan, "apply", file)
 
 
@@ -35,14 +46,13 @@ def set_subnet(lan, subnet):
 
 
 def gateway(lan):
-    return lan.get("n1", "/v1/ports/shop/gw/lan")[1]["addresses"]
+    return lan.get("n1", f"/v1/ports/{lan.tenant}/gw/lan")[1]["addresses"]
 
 
 @pytest.fixture
 def web(lan):
-    lan.build(1)
-    lan.apply(manifest("10.0.1.0/24"))
-    container = lan.container("n1", "web", "shop/lan")
+    lan.apply(manifest(lan, "10.0.1.0/24"))
+    container = lan.container("n1", "web", f"{lan.tenant}/lan")
     answers("far", container, FAR[4], 80)
     return container
 
@@ -55,7 +65,7 @@ def test_a_wider_subnet_keeps_its_gateway(lan, web, resize):
         sh(web, "ip neighbor flush all")
         answers("far", web, FAR[4], 80)
     assert "10.0.1.1/22" in lan.ask("n1", "export")
-    newcomer = lan.container("n1", "newcomer", "shop/lan")
+    newcomer = lan.container("n1", "newcomer", f"{lan.tenant}/lan")
     assert "via 10.0.1.1" in sh(newcomer, "ip route show default")
     answers("far", newcomer, FAR[4], 80)
     resize(lan, "10.0.8.0/24")
@@ -72,13 +82,12 @@ def test_a_change_names_the_workloads_that_it_strands(lan):
     assert gateway(lan) == ["10.0.2.1/24"]
     assert "the addresses of web are outside the new subnets" in output
     assert "the declared addresses of db are outside the new subnets" in output
-    lan.container("n1", "newcomer", "shop/lan")
+    lan.container("n1", "newcomer", f"{lan.tenant}/lan")
     assert "the addresses of newcomer are outside the new subnets" in change(lan, "undo")
 
 
 def test_a_change_names_a_vm_with_a_lease(lan):
-    lan.build(1)
     vm = VM(lan, "vm", "n1", 1, 11, leased=True)
-    lan.apply(manifest("10.0.1.0/24", ports={"vm": vm.port}))
+    lan.apply(manifest(lan, "10.0.1.0/24", ports={"vm": vm.port}))
     vm.lease()
     assert "the addresses of vm are outside the new subnets" in set_subnet(lan, "10.0.2.0/24")

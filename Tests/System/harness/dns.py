@@ -37,7 +37,7 @@ class Resolver:
     """Serves `zone` at port 53. A name has a list of addresses, or the name that it is an alias of."""
 
     def __init__(self, place, address, zone):
-        self.zone, self.ttl, self.queries = zone, 60, []
+        self.reset(zone)
         family = socket.AF_INET6 if ":" in address else socket.AF_INET
         for kind, serve in (socket.SOCK_DGRAM, self._serve_datagrams), (socket.SOCK_STREAM, self._serve_streams):
             server = socket_at(place, family, kind)
@@ -45,6 +45,9 @@ class Resolver:
             if kind == socket.SOCK_STREAM:
                 server.listen()
             threading.Thread(target=serve, args=[server], daemon=True).start()
+
+    def reset(self, zone):
+        self.zone, self.ttl, self.queries = zone, 60, []
 
     def _reply(self, query, limit):
         name, end = decode(query, 12)

@@ -9,6 +9,7 @@ from harness.lab import Lab
 from harness.lan import LAN
 from harness.nodes import IsolatedCluster, private_switch
 from harness.settings import BINARY
+from harness.shared_lan import SharedLAN
 from harness.skips import require
 
 
@@ -48,3 +49,23 @@ def lan(work):
             yield lan
         finally:
             lan.stop()
+
+
+@pytest.fixture(scope="module")
+def module_lan():
+    """Like `lan`, but it lasts for a module. The module's fixture `shared_hosts` starts the hosts, and returns it."""
+    require("root", "namespaces", "ip", "nft")
+    with tempfile.TemporaryDirectory(prefix="selvage-") as directory, private_switch():
+        Path(directory).chmod(0o755)
+        lan = SharedLAN(str(BINARY), directory)
+        try:
+            yield lan
+        finally:
+            lan.stop()
+
+
+@pytest.fixture
+def shared_lan(shared_hosts):
+    """The running hosts that a module's tests share. This test's objects go into the tenant `shared_lan.tenant`."""
+    with shared_hosts.visit():
+        yield shared_hosts
