@@ -27,13 +27,15 @@ JOBS ?= auto
 RERUN ?=
 SHARD ?=
 DATAPATH ?=
+LEVELS ?= quick
+REPORTS ?= $(wildcard $(patsubst %,.build/test-results/%/junit*.xml,all-levels test-system test))
 # DATAPATH=kernel runs a suite or a lab in a guest with a complete kernel. The guest is slow, so SLOWNESS multiplies timeouts.
 ifeq ($(DATAPATH),kernel)
 GUEST = $(UML) -c -m 8G -t 86400 env SLOWNESS=4
 UML = Tests/System/Kernel/uml
 # The guest's CPU has no time left for Kubernetes' control plane.
 kubernetes: UML = Tests/System/Kubernetes/outside.py Tests/System/Kernel/uml -n guest
-GUEST_TARGETS = lab examples cluster hosts kubernetes parity
+GUEST_TARGETS = lab examples cluster hosts kubernetes parity upgrade
 ifneq ($(filter-out $(GUEST_TARGETS),$(MAKECMDGOALS)),)
 $(error DATAPATH=kernel works with these targets: $(GUEST_TARGETS))
 endif
@@ -46,11 +48,14 @@ SELECTION = $(if $(filter unit races,$@),,$(if $(ONLY),-k '$(ONLY)'))
 PYTEST = SELVAGE=$(BIN) SELVAGE_BUILD=.build/$(CONFIG) SELVAGE_RESULTS=$(RESULTS) SELVAGE_DEPTH=$(DEPTH) \
 	$(GUEST) .ci/pytest Tests --verbose --numprocesses=$(JOBS) --dist=loadgroup --durations=10 \
 	--junitxml=$(RESULTS)/junit$(RERUN:%=-%).xml $(RERUN:%=--rerun=%) $(SHARD:%=--shard=%) $(SELECTION) $(ARGS)
+# A step that the last run didn't reach starts from its beginning.
+RERUN_OF = RERUN=$(if $(wildcard .build/test-results/$1/progress.txt),$(RERUN))
+KERNEL_CASES = test_half_closed or test_upcall_backlog or test_conntrack_dumps or test_mtu or test_domains or test_egress_ips
 # Each suite is the pytest marker of the same name.
 SUITES = lint unit sim compatibility cluster hosts examples docs console encryption mishaps package floors kernel kubernetes harness
 LONG_SUITES = parity upgrade operation integrations platforms guests fuzz races
 
-.PHONY: build help lab test test-system test-all tests $(SUITES) $(LONG_SUITES) faults budgets timing bench scale soak reference fuzzer deb static dist image test-image install uninstall clean need-root \
+.PHONY: build help lab test test-system test-all new-seeds all-levels seeded durations tests $(SUITES) $(LONG_SUITES) faults budgets timing bench scale soak reference fuzzer deb static dist image test-image install uninstall clean need-root \
 	kubernetes-programs container-roots conformance need-e2e
 # Prerequisites are in order: first the check for root, then the packages, then the build.
 .NOTPARALLEL:
@@ -67,24 +72,32 @@ lab: build           ## start the two-tenants lab and check it (LAB=FILE for ano
 	$(GUEST) $(BIN) lab up $(LAB)
 
 test: setup-test tests                          ## lint, unit tests, short simulations, compatibility and a few labs; needs no root
-	$(PYTEST) -m quick
+	$(PYTEST) -m '$(LEVELS)'
 
 test-system: need-root setup-test-system tests test-image  ## the rest of CI: clusters, labs, console, package, kernel datapath and Kubernetes
 	$(PYTEST) -m system
 
-test-all: DEPTH = full
-test-all: need-root setup-test-all tests test-image  ## all tests at full depth with a new seed; RERUN=unfinished or RERUN=failed continues
-	$(if $(RERUN),,mkdir -p $(RESULTS) && echo $${SELVAGE_SEED:-$$(date +%s)0000} >$(RESULTS)/seed)
-	SELVAGE_SEED=$$(cat $(RESULTS)/seed) $(PYTEST)
-	$(if $(filter x86_64,$(MACHINE)),$(MAKE) cluster DATAPATH=kernel DEPTH=full RERUN= \
-		ONLY='test_half_closed or test_upcall_backlog or test_conntrack_dumps or test_mtu or test_domains or test_egress_ips')
-	$(if $(filter x86_64,$(MACHINE)),SELVAGE_SEED=$$(cat $(RESULTS)/seed) $(MAKE) parity DATAPATH=kernel \
-		RERUN=$(if $(wildcard .build/test-results/parity-kernel/progress.txt),$(RERUN)))
+test-all:            ## all tests at full depth with fixed seeds; RERUN=unfinished or RERUN=failed continues
+	@.ci/steps "$(MAKE) all-levels" $(if $(filter x86_64,$(MACHINE)), \
+		"$(MAKE) cluster DATAPATH=kernel DEPTH=full $(call RERUN_OF,cluster-kernel) ONLY='$(KERNEL_CASES)'" \
+		"$(MAKE) parity DATAPATH=kernel $(call RERUN_OF,parity-kernel)")
+
+new-seeds:           ## the tests with random input, at full depth with a new seed; may find known defects
+	@seed=$${SELVAGE_SEED:-$$(date +%s)0000}; .ci/steps "$(MAKE) seeded SELVAGE_SEED=$$seed $(SHARD:%=SHARD=%)" \
+		$(if $(filter x86_64,$(MACHINE)),"$(MAKE) parity DATAPATH=kernel SELVAGE_SEED=$$seed $(SHARD:%=SHARD=%)")
+
+# The first steps of test-all and of new-seeds.
+all-levels seeded: DEPTH = full
+all-levels seeded: need-root setup-test-all tests test-image
+	$(PYTEST) $(if $(filter seeded,$@),-m seeded)
+
+durations:           ## update Tests/durations.txt from the last runs (REPORTS=FILES for other JUnit reports)
+	PYTHONPATH=Tests/System python3 -B -m harness.durations $(REPORTS)
 
 lint: setup-test                                ## formatting and static checks
 unit: setup-test tests                          ## the Swift unit tests, in an incremental debug build (CONFIG=release as in CI)
 sim: setup-test tests                           ## simulated clusters with faults, and planted bugs that they must find
-compatibility: setup-test build                 ## the interface and the stored data of released versions
+compatibility: setup-test build                 ## the last release's interface, and the stored data of all releases
 cluster: setup-test-system build                ## real nodes: bootstrap, failures, recovery, credentials, the systemd service
 examples: setup-test-system build               ## labs with real clients
 console: setup-test-system build                ## the web console in Chromium
@@ -100,7 +113,7 @@ kernel: need-root setup-test-system tests       ## the kernel datapath in User-M
 kubernetes: need-root setup-test-system test-image  ## a real Kubernetes cluster of three nodes; needs micromamba or KUBE=DIR
 harness: setup-test build                       ## the test harness itself
 parity: need-root setup-test-system build       ## the same traffic through Selvage and through plain Linux (CASE=... replays one case)
-upgrade: setup-test-system build                ## rolling upgrades from each release under load
+upgrade: setup-test-system build                ## rolling upgrades from the last release under load, and their rollback
 operation: need-root setup-operation build      ## day-two procedures from the manual, Prometheus, WireGuard, the API under large changes
 integrations: need-root setup-integrations build  ## real podman, containerd, Docker, libvirt, LXD and OpenStack
 platforms: need-root setup-platforms build      ## the static binary, the rpm, the container image, and arm64 in QEMU

@@ -5,6 +5,7 @@ import pytest
 pytest.register_assert_rewrite("harness")
 pytest_plugins = [
     "harness.cleanup",
+    "harness.compiling",
     "harness.fixtures",
     "harness.progress",
     "harness.scheduling",

@@ -37,24 +37,29 @@ jobs:
           path: binaries.tar
           retention-days: 3
 
+  kernel:
+    uses: ./.github/workflows/kernel.yml
+
   test:
     name: ${{ matrix.name }}
-    needs: build
+    needs: [build, kernel]
     strategy:
       fail-fast: false
       matrix:
         include:
-          - { name: quick, target: test }
-          - { name: system-1, target: test-system, shard: 1/4 }
-          - { name: system-2, target: test-system, shard: 2/4 }
-          - { name: system-3, target: test-system, shard: 3/4 }
-          - { name: system-4, target: test-system, shard: 4/4 }
+          - { name: quick, make: test }
+          - { name: system-1, make: test-system SHARD=1/4 }
+          - { name: system-2, make: test-system SHARD=2/4 }
+          - { name: system-3, make: test-system SHARD=3/4 }
+          - { name: system-4, make: test-system SHARD=4/4 }
+          # Only the complete kernel has conntrack zones, and so the fast path that real hosts use.
+          - { name: parity-kernel, make: "parity DATAPATH=kernel SELVAGE_KERNEL=/opt/kernel ONLY='test_round[0]'" }
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     container:
       image: swift:6.3.1-bookworm
       # The tests make namespaces, control groups and containers. Overlays don't stack, so those need a volume.
-      options: --privileged --init --shm-size 4g --volume /tmp
+      options: --privileged --init --shm-size 10g --volume /tmp
     steps:
       - run: apt-get update -q && apt-get install -qy make git
       - uses: actions/checkout@v4
@@ -69,14 +74,21 @@ jobs:
           path: .build/pypi
           key: pypi-${{ matrix.name }}-${{ hashFiles('.ci/lint-scripts', 'Tests/System/Console/run') }}
       - run: git config --global --add safe.directory "$PWD" && tar -xf binaries.tar && rm binaries.tar
-      - if: matrix.target == 'test-system'
+      - if: startsWith(matrix.name, 'system')
         uses: mamba-org/setup-micromamba@v2
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
+      - if: matrix.name == 'parity-kernel'
+        uses: actions/download-artifact@v4
+        with:
+          name: kernel
+          path: /opt/kernel
+      - if: matrix.name == 'parity-kernel'
+        run: tar -xf /opt/kernel/kernel.tar -C /opt/kernel
       - name: Allow user namespaces without root, which Ubuntu's kernel restricts
         run: echo 0 >/proc/sys/kernel/apparmor_restrict_unprivileged_userns
-      - run: make BUILT=1 ${{ matrix.target }} SHARD=${{ matrix.shard }}
+      - run: make BUILT=1 ${{ matrix.make }}
       - name: Upload JUnit reports, and the logs of failed tests
         if: always()
         uses: actions/upload-artifact@v4

@@ -11,6 +11,7 @@ SECONDS = int(os.environ.get("FUZZ_SECONDS", "60"))
 
 @mark.fuzz
 @mark.long
+@mark.seeded
 @mark.alone
 @mark.timeout(3600 + SECONDS, func_only=True)
 def test_parsers():

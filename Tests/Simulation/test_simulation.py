@@ -8,7 +8,7 @@ from harness.processes import WHEN_IDLE, run
 from harness.settings import SEED, SIMULATOR, by_depth
 from pytest import mark, param
 
-pytestmark = [mark.sim, mark.background]
+pytestmark = [mark.sim, mark.background, mark.compiled]
 SEEDS = int(os.environ.get("SEEDS", by_depth(500, 20_000)))
 FLOW_SEEDS = int(os.environ.get("FLOW_SEEDS", by_depth(30, 1000)))
 SHORT_RUNS = {"raft": 100, "flows": 4, "keys": 50, "tracking": 4}

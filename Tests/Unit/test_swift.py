@@ -25,6 +25,8 @@ def run_tests(report, *options, prefix=()):
 
 @mark.unit
 @mark.quick
+@mark.compiled
+@mark.seeded
 def test_all_targets(skipped_part):
     if USER_NAMESPACE and not FILTER and not missing("namespaces"):
         # Tests create network namespaces as root of a user namespace. Routing daemons need real root, so the gateway

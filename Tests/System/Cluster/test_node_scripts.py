@@ -13,7 +13,7 @@ pytestmark = mark.cluster
 @scripts(
     case("Cluster/life.py", marks=[mark.exclusive("port-17500"), mark.needs("curl", "openssl", "python:prometheus_client")]),
     case("Cluster/clients.py", marks=[mark.quick, mark.exclusive("port-17700"), mark.needs("curl", "openssl")]),
-    case("Cluster/kill.py", "--writes", os.environ.get("WRITES", "2000"), "--seed", SEED, marks=[mark.heavy, mark.exclusive("port-17700")]),
+    case("Cluster/kill.py", "--writes", os.environ.get("WRITES", "2000"), "--seed", SEED, marks=[mark.seeded, mark.heavy, mark.exclusive("port-17700")]),
 )
 def test_on_loopback(script):
     script.run()
@@ -21,16 +21,16 @@ def test_on_loopback(script):
 
 @mark.needs("namespaces")
 @scripts(
-    case("Cluster/analysis.py", marks=[mark.heavy], **by_depth({}, {"TOPOLOGIES": 200})),
+    case("Cluster/analysis.py", marks=[mark.seeded, mark.heavy], **by_depth({}, {"TOPOLOGIES": 200})),
     case("Cluster/balancing.py", marks=[mark.heavy]),
-    case("Cluster/balancing.py", "churn", name="balancing-churn", marks=[mark.heavy], **by_depth({}, {"COUNT": 200_000})),
+    case("Cluster/balancing.py", "churn", name="balancing-churn", marks=[mark.seeded, mark.heavy], **by_depth({}, {"COUNT": 200_000})),
     case("Cluster/blocking.py", marks=[mark.userspace]),
     case("Cluster/clocks.py", marks=[mark.heavy]),
     case("Cluster/commands.py"),
     case("Cluster/credentials.py", marks=[mark.userspace]),
     case("Cluster/dense.py", marks=[mark.heavy, mark.needs("root")]),
     case("Cluster/doctor.py"),
-    case("Cluster/exits.py", marks=[mark.heavy], **by_depth({}, {"ROUNDS": 100})),
+    case("Cluster/exits.py", marks=[mark.seeded, mark.heavy], **by_depth({}, {"ROUNDS": 100})),
     case("Cluster/outside.py", marks=[mark.heavy]),
     case("Cluster/published.py"),
     case("Cluster/disks.py", marks=[mark.heavy]),
@@ -39,7 +39,8 @@ def test_on_loopback(script):
     case("Cluster/tenants.py", marks=[mark.heavy, mark.userspace]),
     case("Cluster/upgrade.py", name="restart"),
     case("Kubernetes/mocked.py", "watches", name="kubernetes-watches", marks=[mark.needs("openssl", "nft")]),
-    case("Kubernetes/mocked.py", "forwarding", name="kubernetes-forwarding", POLICY_SETS=3, marks=[mark.long, mark.heavy, mark.needs("openssl", "nft")]),
+    case("Kubernetes/mocked.py", "forwarding", name="kubernetes-forwarding", POLICY_SETS=3,
+         marks=[mark.seeded, mark.long, mark.heavy, mark.needs("openssl", "nft")]),
     case("Kubernetes/mocked.py", "forwarding", name="kubernetes-forwarding-dedicated", POLICY_SETS=3, DEDICATED_HOSTS=1,
          marks=[mark.long, mark.heavy, mark.needs("openssl", "nft")]),
     case("Cluster/outside.py", "crowd", name="outside-crowd", marks=[mark.long, mark.heavy]),

@@ -75,6 +75,7 @@ def check(found):
     return shown
 
 
+@mark.seeded
 @mark.parametrize("number", [param(number, marks=[mark.long] * (number >= ROUNDS_IN_CI)) for number in range(len(ROUNDS))])
 def test_round(lan, number):
     if shown := check(compare_with_linux(lan, ROUNDS[number])):

@@ -7,6 +7,7 @@ from pytest import mark
 
 @mark.console
 @mark.heavy
+@mark.seeded
 @mark.needs("namespaces", "chromium")
 def test_all_scenes():
     run(SYSTEM / "Console/run", "console", BINARY, SELVAGE_SEED=SEED)

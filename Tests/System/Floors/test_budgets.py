@@ -7,6 +7,7 @@ from pytest import mark
 
 @mark.floors
 @mark.heavy
+@mark.compiled
 @mark.exclusive("port-17500")
 @mark.needs("valgrind", "objcopy")
 @scripts(case("Floors/floors.py", SIMULATOR))

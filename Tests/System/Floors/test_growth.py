@@ -60,6 +60,7 @@ def violations(program, case):
 @mark.floors
 @mark.long
 @mark.heavy
+@mark.compiled
 @mark.needs("valgrind", "prlimit")
 def test_work_grows_in_proportion_to_the_input(tmp_path):
     # Valgrind can't read this compiler's debug information.

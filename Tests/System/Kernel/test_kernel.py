@@ -30,6 +30,7 @@ def test_datapath(script):
     script.run(prefix=UML, binary=False, SELVAGE=BINARY)
 
 
+@mark.compiled
 def test_conformance():
     run(*UML, UNIT_TESTS, "--testing-library", "swift-testing", "--filter", "ConformanceTests", SELVAGE_ENGINE="kernel")
 
@@ -44,7 +45,7 @@ def test_without_xfrm(script):
 
 
 @scripts(
-    case("Lab/boundary.sh", **by_depth({"STEPS": 11, "CASES": "no"}, {"STEPS": 33})),
+    case("Lab/boundary.sh", **by_depth({"STEPS": 11, "CASES": "no"}, {"STEPS": 33}), marks=[mark.seeded]),
     case("Cluster/dense.py"),
     case("Lab/connections.sh"),
     case("Lab/frames.sh", marks=[mark.long]),
@@ -81,6 +82,7 @@ def test_slow_lab(script):
 
 
 @mark.long
+@mark.seeded
 @scripts(*(case("Mishaps/mishaps.py", seed, name=str(seed)) for seed in MISHAP_SEEDS))
 def test_fault_injection(script):
     script.run("--engine=kernel", "--slowness=3", "--ways=no", "--encrypt=no", "--most-hosts=3", prefix=UML)

@@ -16,7 +16,7 @@ def run_lab(script):
 
 @scripts(
     case("Lab/survivors.sh"),
-    case("Lab/boundary.sh", STEPS=by_depth(22, 300)),
+    case("Lab/boundary.sh", STEPS=by_depth(22, 300), marks=[mark.seeded]),
     case("Lab/rivals.sh", DAEMON="frr", name="rivals-frr"),
     case("Lab/announce.sh"),
     case("Lab/apply.sh"),
@@ -41,7 +41,7 @@ def run_lab(script):
     case("Lab/records.sh"),
     case("Lab/relay.sh"),
     case("Lab/services.sh"),
-    case("Lab/sight.sh"),
+    case("Lab/sight.sh", marks=[mark.seeded]),
     case("Lab/slaac.sh"),
     case("Lab/standby.sh"),
     case("Lab/standin.sh", marks=[mark.userspace]),

@@ -22,7 +22,8 @@ KNOWN_DEFECTS = {
 @mark.needs("namespaces")
 @scripts(
     *(case("Mishaps/mishaps.py", seed, name=seed) for seed in CI_SEEDS),
-    *(case("Mishaps/mishaps.py", seed, name=str(seed), marks=[mark.long]) for seed in LONG_SEEDS if seed not in KNOWN_DEFECTS),
+    *(case("Mishaps/mishaps.py", seed, name=str(seed), marks=[mark.long, *[mark.seeded] * (seed in range(SEED, SEED + 24))])
+      for seed in LONG_SEEDS if seed not in KNOWN_DEFECTS),
     *(case("Mishaps/mishaps.py", seed, name=str(seed), marks=[mark.long, mark.xfail(reason=cause, strict=True)])
       for seed, cause in KNOWN_DEFECTS.items()),
 )

@@ -2,16 +2,18 @@
 
 import os
 import re
+import shlex
 import shutil
 import signal
 import uuid
 from pathlib import Path
 
 import pytest
+from cluster import DATAPATH
 from logs import keep_logs
 
 from harness import processes
-from harness.settings import RESULTS, SEED
+from harness.settings import FIXED_SEED, RESULTS, SEED
 
 FAILED = pytest.StashKey[bool]()
 RUN = pytest.StashKey[str]()
@@ -19,6 +21,11 @@ RUN = pytest.StashKey[str]()
 
 def log_directory(item):
     return RESULTS / "logs" / re.sub(r"[^\w.]+", "-", f"{item.path.stem}.{item.name}").strip("-")
+
+
+def repeating_command(item):
+    target = "parity DATAPATH=kernel" if DATAPATH == "kernel" else "seeded"
+    return f"make {target} SELVAGE_SEED={SEED} ONLY={shlex.quote(f'{item.path.name} and {item.name}')}"
 
 
 def end_leftovers(owner):
@@ -76,6 +83,8 @@ def pytest_runtest_makereport(item):
     if report.failed:
         item.stash[FAILED] = True
         report.sections.append(("logs", f"{log_directory(item)} (seed {SEED})"))
+        if SEED != FIXED_SEED and item.get_closest_marker("seeded"):
+            report.sections.append(("to repeat", repeating_command(item)))
     elif report.when == "teardown" and FAILED not in item.stash:
         shutil.rmtree(log_directory(item), ignore_errors=True)
 

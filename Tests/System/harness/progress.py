@@ -27,7 +27,7 @@ class Recorder:
             self.outcomes[report.nodeid] = report.outcome
         if report.failed:
             with FAILURES.open("a") as failures:
-                print(report.nodeid, report.longreprtext, report.capstderr, sep="\n", end="\n\n", file=failures)
+                print(report.nodeid, report.longreprtext, *(text for _, text in report.sections), sep="\n", end="\n\n", file=failures)
         if report.failed or report.when == "teardown":
             with JOURNAL.open("a") as journal:
                 print(self.outcomes.get(report.nodeid, "passed"), report.nodeid, file=journal)
@@ -45,7 +45,9 @@ def pytest_configure(config):
     config.pluginmanager.register(Recorder())
 
 
+@pytest.hookimpl(hookwrapper=True)
 def pytest_collection_modifyitems(config, items):
+    yield
     if not (mode := config.getoption("rerun")):
         return
     outcomes = {test: outcome for outcome, _, test in (line.partition(" ") for line in JOURNAL.read_text().splitlines())}

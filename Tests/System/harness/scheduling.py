@@ -2,7 +2,8 @@
 
 Most tests wait most of the time, so there are two slots per CPU. A test takes one slot, a `heavy` test two, and a test
 marked `alone` all. `background` tests take none: one more worker runs them in turn, on CPU time that is left over.
-Slots are file locks that the xdist workers share.
+Slots are file locks that the xdist workers share. Among tests of one size the longest start first, so that all workers
+finish together.
 """
 
 import contextlib
@@ -10,11 +11,14 @@ import fcntl
 import os
 import tempfile
 import time
+from collections import Counter
 from pathlib import Path
 
 import pytest
 from cluster import DATAPATH, SLOWNESS
 
+from harness import durations
+from harness.compiling import await_compiler, needs_compiler
 from harness.settings import by_depth
 
 SLOTS = min(2 * len(os.sched_getaffinity(0)), 8)
@@ -27,6 +31,33 @@ def slots_of(item):
     if item.get_closest_marker("alone"):
         return SLOTS
     return 2 if item.get_closest_marker("heavy") else 1
+
+
+def seconds_of(item):
+    return durations.seconds_of(item.config.rootpath, item.nodeid)
+
+
+def group_of(item):
+    """The tests of a group run in turn on one worker."""
+    if item.get_closest_marker("background"):
+        return "background"
+    return item.path.stem if "shared_lan" in item.fixturenames else None
+
+
+def in_order(items):
+    groups = Counter()
+    for item in items:
+        groups[group_of(item)] += seconds_of(item)
+
+    def rank(item):
+        group = group_of(item)
+        if group == "background":
+            return -1, needs_compiler(item), -seconds_of(item)
+        # Slots stay empty while a larger test waits for them, so tests of one size run together. The largest leave the most
+        # CPU time to the compiler and to background tests, so they come first.
+        return needs_compiler(item), -slots_of(item), -groups[group] if group else -seconds_of(item), group or ""
+
+    return sorted(items, key=rank)
 
 
 def pytest_xdist_auto_num_workers():
@@ -55,13 +86,12 @@ def pytest_collection_modifyitems(config, items):
         is_long = item.get_closest_marker("long")
         if not is_long and not item.get_closest_marker("quick"):
             item.add_marker("system")
-        if is_background := item.get_closest_marker("background"):
-            item.add_marker(pytest.mark.xdist_group("background"))
+        if group := group_of(item):
+            item.add_marker(pytest.mark.xdist_group(group))
         if not item.get_closest_marker("timeout"):
-            seconds = 7200 if is_long or is_background else by_depth(600, 7200)
+            seconds = 7200 if is_long or group == "background" else by_depth(600, 7200)
             item.add_marker(pytest.mark.timeout(seconds * SLOWNESS, func_only=True))
-    # Slots stay empty while a larger test waits for them, so tests of one size run together.
-    items.sort(key=slots_of)
+    items[:] = in_order(items)
 
 
 @contextlib.contextmanager
@@ -86,6 +116,8 @@ def take_slots(directory, count, held):
 
 @pytest.hookimpl(hookwrapper=True, tryfirst=True)
 def pytest_runtest_protocol(item):
+    if needs_compiler(item):
+        await_compiler()
     with contextlib.ExitStack() as held:
         if worker := getattr(item.config, "workerinput", None):
             directory = Path(worker["locks"])

@@ -19,7 +19,8 @@ SIMULATOR = BUILD / "selvage-sim"
 UNIT_TESTS = BUILD / "selvagePackageTests.xctest"
 RESULTS = _path("SELVAGE_RESULTS", ROOT / ".build/test-results")
 
-SEED = int(os.environ.get("SELVAGE_SEED") or 17984647350000)
+FIXED_SEED = 17984647350000
+SEED = int(os.environ.get("SELVAGE_SEED") or FIXED_SEED)
 FULL_DEPTH = os.environ.get("SELVAGE_DEPTH") == "full"
 
 

@@ -10,7 +10,7 @@ import textwrap
 import pytest
 from logs import lab_directory
 
-from harness import processes
+from harness import durations, processes
 from harness.settings import BINARY, ROOT, SYSTEM
 from harness.waiting import wait_until
 
@@ -55,6 +55,10 @@ class InnerRun:
         process = self.start(*options, **variables)
         output = process.communicate()[0]
         assert process.returncode == status and text in output, output
+
+    def order(self):
+        """What the tests have appended to the file `ran`."""
+        return (self.work / "ran").read_text().split()
 
     def kept(self, name):
         return list(self.work.glob(f"logs/**/{name}"))
@@ -170,6 +174,92 @@ def test_shards_run_each_test_once(inner):
     assert sorted((inner.work / "ran").read_text()) == list("01234")
     inner.expect(0, "5 deselected", "--shard=6/6")
     inner.expect(pytest.ExitCode.USAGE_ERROR, "", "--shard=4/3")
+
+
+RECORDING = """
+    @pytest.fixture(autouse=True)
+    def record(request):
+        with open("ran", "a") as file:
+            print(request.node.name.removeprefix("test_"), file=file)
+"""
+
+
+def with_durations(inner, markers, **seconds):
+    tests = [f"    {markers.get(name, '')}\n    def test_{name}(): pass\n" for name in seconds]
+    inner.module(RECORDING + "".join(tests))
+    (inner.work / durations.FILE).write_text("".join(f"{each} test_inner.py::test_{name}\n" for name, each in seconds.items()))
+
+
+def test_large_and_long_tests_start_first(inner):
+    with_durations(inner, {"d": "@pytest.mark.heavy", "e": "@pytest.mark.background"}, a=1, b=90, c=9, d=2, e=1)
+    inner.expect(0, "5 passed")
+    assert inner.order() == list("edbca")
+
+
+def test_shards_balance_the_durations_of_the_selected_tests(inner):
+    with_durations(inner, {"a": "@pytest.mark.long", "e": "@pytest.mark.heavy"}, a=500, b=10, c=20, d=25, e=30)
+    inner.expect(0, "1 passed", "-m", "system", "--shard=1/2")
+    assert inner.order() == ["e"]
+    inner.expect(0, "3 passed", "-m", "system", "--shard=2/2")
+    inner.expect(0, "5 deselected", "-m", "system", "--shard=2/2", "--rerun=unfinished")
+
+
+def test_durations_come_from_reports(inner):
+    inner.module("""
+        @pytest.mark.background
+        @pytest.mark.parametrize("name", ["a@b"])
+        def test_slow(name): time.sleep(0.2)
+        class TestClass:
+            def test_method(self): pass
+        def test_failing(): assert False""")
+    (inner.work / durations.FILE).write_text("7 test_inner.py::test_failing\n8 test_inner.py::test_removed\n")
+    inner.expect(1, "1 failed, 2 passed", "-n", "1", "--dist=loadgroup", "--junitxml=junit.xml")
+    durations.update(inner.work, [inner.work / "junit.xml"])
+    seconds = {test.partition("::")[2]: each for test, each in durations.read(inner.work).items()}
+    assert seconds.keys() == {"test_slow[a@b]", "TestClass::test_method", "test_failing"}
+    assert seconds["test_failing"] == 7
+    assert durations.seconds_of(inner.work, "test_inner.py::test_slow[new]@background") == seconds["test_slow[a@b]"] >= 0.2
+
+
+@pytest.mark.parametrize("workers", ["0", "2"])
+def test_only_marked_tests_wait_for_the_compiler(inner, workers):
+    inner.module("""
+        @pytest.mark.compiled
+        def test_program(): assert os.path.exists("program")
+        def test_other(): os.mkdir("other")""")
+    inner.expect(0, "2 passed", "-n", workers, "--compile=until rmdir other; do sleep 0.1; done; sleep 0.5; touch program")
+    inner.expect(1, "error: no such module", "-n", workers, "--compile=echo 'error: no such module'; false")
+
+
+def test_a_failure_with_a_new_seed_names_the_command_that_repeats_it(inner):
+    inner.module("""
+        @pytest.mark.seeded
+        def test_search(): print("the script"); assert False""")
+    command = "make seeded SELVAGE_SEED=42 ONLY='test_inner.py and test_search'"
+    inner.expect(1, command, "-n", "1", SELVAGE_SEED="42")
+    assert all(text in (inner.work / "failures.txt").read_text() for text in (command, "the script"))
+
+
+@pytest.mark.needs("root")
+def test_a_shared_cluster_is_clean_for_each_test_and_reports_a_crash(inner):
+    inner.module(f"""
+        from harness.shop import VM, tenant
+        @pytest.fixture(scope="module")
+        def shared_hosts(module_lan):
+            os.mkdir("built")
+            module_lan.build(1)
+            return module_lan
+        @pytest.mark.parametrize("number", range(2))
+        def test_tenant(shared_lan, number):
+            assert "b1" not in shared_lan.ask("n1", "export")
+            shared_lan.apply({{"tenants": {{shared_lan.tenant: tenant([VM(shared_lan, "vm", "n1", 1, 11)])}}}})
+        def test_crash(shared_lan):
+            shared_lan.processes["n1"].send_signal({signal.SIGSEGV:d})
+            shared_lan.processes["n1"].wait()""")
+    inner.expect(1, "3 passed, 1 error", "-n", "2", "--dist=loadgroup")
+    assert "n1 crashed" in (inner.work / "failures.txt").read_text()
+    assert inner.kept("n1.log")
+    inner.assert_nothing_is_left()
 
 
 @pytest.mark.parametrize("marker", ["alone", "exclusive('port')"], ids=["alone", "exclusive"])
