@@ -116,7 +116,7 @@ let systemLayer: [Target] = [
 let modelLayer: [Target] = [
     target("Model/Fields", ["Wire"], compact),
     target("Model/Topology", ["Fields", "Wire", hashTrees], compact),
-    target("Model/Manifest", ["CYAML", "Fields", "Topology", "Wire"], small),
+    target("Model/Manifest", ["CYAML", "Fields", "Linux", "Topology", "Wire"], small),
     target("Model/Machines", ["Fields", "Topology", "Wire"], small),
     target("Model/Editing", ["Fields", "Machines", "Manifest", "Topology", "Wire"], small),
 ]
@@ -254,8 +254,8 @@ let programLayer: [Target] = [
         "Program/Command",
         [
             "Answers", "CLinux", "Client", "Consensus", "Console", "Diagnosis", "Doctor", "Editing", "Endpoints",
-            "Fields", "Founding", "Gateway", "HTTP", "Lab", "Linux", "Log", "Machines", "Manifest", "Netlink",
-            "Reachability", "Store", "TLS", "Topology", "Wire", argumentParser, nioCore, nioHTTP, nioPosix,
+            "Fields", "Founding", "Gateway", "HTTP", "HostStack", "Lab", "Linux", "Log", "Machines", "Manifest",
+            "Netlink", "Reachability", "Store", "TLS", "Topology", "Wire", argumentParser, nioCore, nioHTTP, nioPosix,
         ], small),
     .target(name: "CInstaller", path: "Sources/Program/CInstaller", cSettings: strictC),
     target("Program/Installer", ["CInstaller", "Linux", "Wire"], small),
@@ -324,7 +324,8 @@ let unitTests: [Target] = [
             "Wire",
         ]),
     tests("Ownership", []),
-    tests("Reachability", ["Fabric", "FlowTables", "Manifest", "Simulation", "Topology", "Wire"]),
+    tests(
+        "Reachability", ["Fabric", "Fields", "FlowTables", "Machines", "Manifest", "Simulation", "Topology", "Wire"]),
     tests("Simulation", ["Agent", "Datapath", "Fabric", "FlowState", "FlowTables", "Manifest", "Topology", "Wire"]),
     tests("Store", ["Consensus", "Manifest", "SQLite", "TLS", "Topology", "Wire", nioCore]),
     tests("TLS", [nioCore, nioEmbedded]),

@@ -86,7 +86,7 @@ private func fuzz(_ kind: UInt8, _ bytes: UnsafeRawBufferPointer) {
         fuzzHypervisors(String(decoding: bytes, as: UTF8.self))
     case 3:
         fuzzEditing(String(decoding: bytes, as: UTF8.self))
-        if let manifest = try? ManifestReader.read(ManifestFile.text(of: Array(bytes)), file: "fuzz") {
+        if let manifest = try? ManifestReader.read(ManifestFile.text(of: Array(bytes), file: "f"), file: "f") {
             _ = ReachAnswer(from: .anything, to: .anything, in: manifest.topology, budget: Budget(probes: 200))
             for tenant in manifest.tenants { _ = manifest.topology.breaches(of: tenant, budget: Budget(probes: 200)) }
             _ = Fabric(manifest.topology, localHost: "h1")

@@ -98,7 +98,7 @@ struct ChangeEndpoints {
                 try call.caller.role == .viewer && call.isDryRun && !call.flag("merge") && !call.flag("lab")
             // Refuse other viewers before parsing the manifest. A lab's manifest concerns all tenants.
             if try call.caller.role == .viewer || call.flag("lab") { try call.mayWrite(nil) }
-            let text = ManifestFile.text(of: call.body.bytes)
+            let text = try ManifestFile.text(of: call.body.bytes, file: call.query["file"] ?? "manifest")
             let keep = try call.flag("keep")
             let (merges, isLab) = (try call.flag("merge"), try call.flag("lab"))
             if merges, isLab || call.query["base"] != nil {
@@ -137,7 +137,7 @@ struct ChangeEndpoints {
         guard let limit = limits.max() ?? (caller.tenant == nil ? TenantSettings.Limit.objectsPerChange.standard : nil)
         else { return }
         let sections = (root["tenants"]?.members ?? []).flatMap(\.value.members)
-        let objects = sections.filter { $0.key != "limits" && $0.key != "lifetimes" }.flatMap(\.value.members)
+        let objects = sections.filter { !["limits", "timeouts", "lifetimes"].contains($0.key) }.flatMap(\.value.members)
         // Ports and port groups may be written as lists, whose items may be maps again.
         func size(_ section: Value?) -> Int { section?.items.reduce(0) { $0 + max(1, $1.members.count) } ?? 0 }
         let listed = sections.filter { $0.key == PortGroup.kind.section }.reduce(0) { $0 + $1.value.items.count }
@@ -175,8 +175,7 @@ struct ChangeEndpoints {
         if isLab { tenants.formUnion(state.topology.keys.compactMap(\.tenant)) }
         let plan = Plan(
             from: state.topology, to: manifest.topology, tenants: tenants, others: manifest.others,
-            running: isLab ? nil : manifest.running, isRecorded: state.format >= TopologyObject.recordFormat,
-            removes: !keep)
+            running: isLab ? nil : manifest.running, removes: !keep)
         // Deleting the far end too would let a provider's manifest cut off the tenants that it forgot.
         for item in plan.items where item.action == .delete && item.key.kind.naming == .ofDevice {
             guard let far = state.topology.cascade(of: item.key).first, !tenants.contains(far.path.tenant) else {
@@ -267,12 +266,8 @@ struct ChangeEndpoints {
                     ])
             }
             let (hidesSecrets, includesManaged) = (!call.caller.seesSecrets, try call.flag("managed"))
-            // `selvage topology` of 0.4.0 (command format 9) sends exactly this, and fails on keys that it doesn't know.
-            let text =
-                call.isFromOlderCommand && call.query == ["stale": "true", "managed": "true"]
-                ? ManifestWriter.write(state.topology, tenant: tenant, hidesSecrets: hidesSecrets, readableIn: 9)
-                : ManifestWriter.write(
-                    state.topology, tenant: tenant, hidesSecrets: hidesSecrets, includesManaged: includesManaged)
+            let text = ManifestWriter.write(
+                state.topology, tenant: tenant, hidesSecrets: hidesSecrets, includesManaged: includesManaged)
             let headers =
                 [("Selvage-Revision", "\(state.topology.revision)")]
                 + (tenant.map { [("Selvage-Base", ExportBase.name(of: text, tenant: $0))] } ?? [])

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import Fields
 import HTTP
+import Linux
 import Log
 import Manifest
 import NIOCore
@@ -117,9 +118,7 @@ package final class APIResponder: Responder {
         var call = Call(
             caller: caller, path: names, query: target.query,
             conditions: RequestConditions(head.headers),
-            lastEventID: head.headers.first(name: "last-event-id"),
-            isFromOlderCommand: !head.headers.contains(name: "user-agent")
-                && !head.headers.contains(name: "accept-encoding"), body: ByteBuffer())
+            lastEventID: head.headers.first(name: "last-event-id"), body: ByteBuffer())
         call.isStillKnown = { [identify, isLagging, role = caller.role] in
             (try? identify(credential))?.role == role && (toleratesLag || !isLagging())
         }
@@ -256,13 +255,13 @@ private final class AcceptedRequest: PendingRequest {
         {
             throw APIError(415, "media-type", "Content type not supported", "content type \(type): use \(body.type)")
         }
-        var text = bytes.bytes
-        // Windows writes byte order marks and UTF-16.
-        if text.count > 1, text[0] > 127 || text[0] == 0 || text[1] == 0 {
-            text = Array(ManifestFile.text(of: text).utf8)
-        }
+        let text: String?
+        do { text = try TextFile.decode(bytes.bytes) } catch { throw APIError(error) }
+        guard let text else { throw APIError.badRequest("the body isn't UTF-8 text: \(TextFile.remedy)") }
         let value: Value
-        do { value = try Value(json: text) } catch { throw APIError.badRequest("the body isn't valid JSON: \(error)") }
+        do { value = try Value(json: Array(text.utf8)) } catch {
+            throw APIError.badRequest("the body isn't valid JSON: \(error)")
+        }
         if let problem = body.schema.problem(value) { throw APIError.badRequest(problem) }
         return value
     }

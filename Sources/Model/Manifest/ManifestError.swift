@@ -90,7 +90,7 @@ extension ManifestError {
             let isSyntax = item.isSyntaxError
             func code(_ number: Int) -> Substring { lines[number - 1].prefix(1000).prefix { $0 != "#" } }
             func oddity(_ number: Int) -> Unicode.Scalar? {
-                code(number).unicodeScalars.first { !$0.isASCII && $0 != "\u{fffd}" }
+                code(number).unicodeScalars.first { !$0.isASCII }
             }
             // The parser may notice a mistake only some lines later.
             let (line, near) = (code(item.line), max(1, item.line - (isSyntax ? 5 : 0))...item.line)

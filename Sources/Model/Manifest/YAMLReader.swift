@@ -17,8 +17,6 @@ package final class YAMLReader {
     private let limit: Int
     /// The text of the last scalar, because a key `null` is a name.
     private var lastScalar = ""
-    /// Whether the source has U+FFFD itself. As an escape, which exports use, the character is intended.
-    private lazy var hasUndecodedBytes = String(decoding: source, as: UTF8.self).unicodeScalars.contains("\u{fffd}")
 
     private init(_ source: UnsafeBufferPointer<UInt8>, limit: Int) {
         (self.source, self.limit) = (source, limit)
@@ -134,11 +132,6 @@ package final class YAMLReader {
         let scalar = event.data.scalar
         let text = String(decoding: UnsafeBufferPointer(start: scalar.value, count: scalar.length), as: UTF8.self)
         size += scalar.length / 64
-        if memchr(scalar.value, 0xef, scalar.length) != nil, text.unicodeScalars.contains("\u{fffd}"), hasUndecodedBytes
-        {
-            throw Failure(
-                "this value isn't UTF-8: it may be Latin-1 or Windows-1252", "save the file as UTF-8", at: position)
-        }
         lastScalar = text
         guard scalar.style == YAML_PLAIN_SCALAR_STYLE else { return .string(text) }
         if text.isEmpty || text == "~" || text == "null" { return .null }

@@ -6,6 +6,7 @@ import Fields
 import Founding
 import Glibc
 import Linux
+import Manifest
 import Store
 import TLS
 import Topology
@@ -40,16 +41,9 @@ extension ClusterCommand {
         ) var requireRecords = false
         @Flag(help: "With --require-records: proceed even if older client certificates will stop working.")
         var force = false
-        @Option(
-            help:
-                "Same as create: issue a client certificate with this name. Writes NAME.crt, NAME.key and authorities.pem."
-        )
-        var issue: String?
-        @Option(
-            help: ArgumentHelp(
-                "Same as delete: revoke a client certificate, specified by file, serial number or name.",
-                valueName: "certificate"))
-        var revoke: String?
+        // The spellings of `create` and `delete` that 0.7.0 documents.
+        @Option(help: .private) var issue: String?
+        @Option(help: .private) var revoke: String?
         @Option(help: "With create: the client's role (viewer, tenant:NAME or operator).") var role = "viewer"
         @Option(help: "With create: the number of days until the certificate expires.") var days = 365
         @Option(help: "With create: the output directory, or - to print the key, certificate and CA as a PEM bundle.")
@@ -61,7 +55,7 @@ extension ClusterCommand {
             let issue = try action.name(for: .create) ?? issue
             if let revoke = try action.name(for: .delete) ?? revoke {
                 guard !rotate, issue == nil else {
-                    throw Complaint("--revoke can't be combined with --rotate or --issue", ExitStatus.usage)
+                    throw Complaint("delete can't be combined with --rotate or create", ExitStatus.usage)
                 }
                 return try await revokeClient(revoke)
             }
@@ -108,13 +102,13 @@ extension ClusterCommand {
             }
         }
 
-        /// The records of clients' certificates; `nil` if the caller is no operator, or the node is older than 0.4.0.
+        /// The records of clients' certificates; `nil` if the caller is no operator.
         private func listClients() async throws -> [ClientAnswer]? {
             do {
                 let clients: [ClientAnswer] = try await client.value(
                     "GET", "/v1/cluster/clients", query: [("stale", "true")])
                 return clients
-            } catch let refusal as APIRefusal where [403, 405].contains(refusal.status) { return nil }
+            } catch let refusal as APIRefusal where refusal.status == 403 { return nil }
         }
 
         private func revokeClient(_ text: String) async throws {
@@ -139,7 +133,8 @@ extension ClusterCommand {
         private func revocation(of text: String) async throws -> RevocationRequest {
             // Send the certificate alone: the file may have its key too.
             if let bytes = try? FileArgument.read(text, limit: 1 << 20) {
-                guard let certificate = try? Certificate(pem: String(decoding: bytes, as: UTF8.self)) else {
+                let pem = try ManifestFile.text(of: bytes, file: text)
+                guard let certificate = try? Certificate(pem: pem) else {
                     throw Complaint("\(text): the file has no certificate", remedy: "use the client's NAME.crt")
                 }
                 return RevocationRequest(certificate: try certificate.pem())
@@ -172,14 +167,6 @@ extension ClusterCommand {
                 throw Complaint("--grace-days \(graceDays): use 0 to 90", ExitStatus.usage)
             }
             let keys: [KeyAnswer] = try await client.value("GET", "/v1/cluster/keys")
-            if graceDays > 0, try await client.get("/v1/cluster")["format"] == nil {
-                throw Complaint(
-                    """
-                    this node runs version 0.2, which invalidates the old CA immediately
-                        upgrade it first, or pass --grace-days 0
-                    """
-                )
-            }
             try await client.call("POST", "/v1/cluster/authorities/rotate", query: [("days", "\(graceDays)")])
             let known: AuthoritiesAnswer = try await client.value("GET", "/v1/cluster/authorities")
             try output.show(known) {

@@ -92,6 +92,9 @@ struct KubernetesClientTests {
         try text.write(toFile: path, atomically: false, encoding: .utf16)
         try Data("\u{feff}secret".utf8).write(to: URL(fileURLWithPath: directory + "/token"))
         #expect(try Kubeconfig(Kubeconfig.Source.file(path).read(), path: path).token?.read() == "secret")
+        try "secret".write(toFile: directory + "/token", atomically: false, encoding: .utf16LittleEndian)
+        let error = #expect(throws: KubernetesError.self) { try Kubeconfig.Source.file(directory + "/token").read() }
+        #expect(error?.description.contains("save it as UTF-8") == true)
     }
 
     @Test(arguments: [

@@ -39,12 +39,6 @@ import Topology
         #expect { try ManifestReader.read(text, file: "m") } throws: { "\($0)".contains(cause) }
     }
 
-    @Test(arguments: ["", "\u{feff}"], [false, true])
-    func `UTF-16 is read`(_ mark: String, _ isBigEndian: Bool) {
-        let units = (mark + "# Büro\r\n").utf16.map { isBigEndian ? $0.bigEndian : $0.littleEndian }
-        #expect(ManifestFile.text(of: units.withUnsafeBytes { Array($0) }) == "# Büro\r\n")
-    }
-
     @Test func `a route keeps its gateway in any spelling`() throws {
         func router(_ route: String) throws -> Topology {
             try ManifestReader.read(
@@ -54,13 +48,5 @@ import Topology
         }
         #expect(
             try router("to: Default, via: 'fd00::1 ', port: 'up '") == router("to: default, via: 'fd00::1', port: up"))
-    }
-
-    @Test func `Latin-1 may stand in comments only`() throws {
-        func read(_ text: String) throws -> Manifest {
-            try ManifestReader.read(ManifestFile.text(of: text.unicodeScalars.map { UInt8($0.value) }), file: "m")
-        }
-        #expect(try read("# Büro\ntenants: { t: {} }").tenants == ["t"])
-        #expect { try read("tenants:\n  büro: {}") } throws: { "\($0)".hasPrefix("m:2:3: this value isn't UTF-8") }
     }
 }

@@ -16,7 +16,10 @@ package struct Kubeconfig: Sendable, Equatable {
             case .inline(let text): return text
             case .file(let path):
                 guard let bytes = try Files.read(path) else { throw KubernetesError("\(path) doesn't exist") }
-                return ManifestFile.text(of: bytes)
+                guard let text = try TextFile.decode(bytes) else {
+                    throw KubernetesError("\(path) isn't UTF-8 text; \(TextFile.remedy)")
+                }
+                return text
             }
         }
     }
