@@ -1,4 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
+import Glibc
 
 /// Parsers of texts that the kernel and other hosts give to `selvage doctor`.
 package enum HostTexts {
@@ -17,16 +18,8 @@ package enum HostTexts {
 
     /// Seconds since the Unix epoch of a date such as `Sun, 06 Nov 1994 08:49:37 GMT` (RFC 9110 section 5.6.7).
     package static func seconds(ofHTTPDate text: String) -> Int64? {
-        let months: [Substring] = ["Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec", "Jan", "Feb"]
-        let words = text.split { $0 == " " || $0 == ":" }
-        guard words.count == 8, let month = months.firstIndex(of: words[2]) else { return nil }
-        let numbers = [1, 3, 4, 5, 6].compactMap { UInt16(words[$0]).map(Int64.init) }
-        guard numbers.count == 5 else { return nil }
-        // Years begin in March here, so that the leap day comes last.
-        let year = numbers[1] - (month >= 10 ? 1 : 0)
-        let dayOfYear = (153 * Int64(month) + 2) / 5 + numbers[0] - 1
-        let days = 365 * year + year / 4 - year / 100 + year / 400 + dayOfYear - 719_468
-        return days * 86_400 + numbers[2] * 3600 + numbers[3] * 60 + numbers[4]
+        var parts = tm()
+        return strptime(text, "%a, %d %b %Y %H:%M:%S GMT", &parts) == nil ? nil : Int64(timegm(&parts))
     }
 
     /// Whether a version of Selvage, such as `0.3.0`, is from before `selvage doctor`.

@@ -53,18 +53,10 @@ func inQuotes(_ name: String) -> String {
     if !name.needsEscapes {
         return "\"" + name + "\""
     }
-    var escaped = ""
-    // Iterate over scalars: CR LF is one Character but two scalars.
-    for scalar in name.unicodeScalars {
-        switch scalar {
-        case "\\": escaped += "\\\\"
-        case "\"": escaped += "\\\""
-        case "\n": escaped += "\\n"
-        case "\r": escaped += "\\r"
-        case "\t": escaped += "\\t"
-        case "\0"..<" ", "\u{7f}"..."\u{9f}", "\u{2028}", "\u{2029}", "\u{feff}", "\u{fffd}"..."\u{ffff}":
-            escaped += "\\u" + String(scalar.value | 0x10000, radix: 16).dropFirst()
-        default: escaped.unicodeScalars.append(scalar)
+    let escaped = name.escapingAsJSON(short: ["\"", "\\", "\n", "\r", "\t"]) {
+        switch $0 {
+        case "\0"..<" ", "\u{7f}"..."\u{9f}", "\u{2028}", "\u{2029}", "\u{feff}", "\u{fffd}"..."\u{ffff}": true
+        default: false
         }
     }
     return "\"\(escaped)\""

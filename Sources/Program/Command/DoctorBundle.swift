@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 import Answers
-import CLinux
 import Client
 import Diagnosis
 import Doctor
@@ -8,6 +7,7 @@ import Fields
 import FoundationEssentials
 import Founding
 import Glibc
+import HostStack
 import Linux
 import Manifest
 import Store
@@ -140,25 +140,9 @@ struct DoctorBundle {
     }
 
     private static func journal() throws -> [UInt8] {
-        guard let program = SystemProgram.path("journalctl") else {
-            throw Complaint("this host has no journalctl")
-        }
-        var pipe: [Int32] = [-1, -1]
-        try SystemError.check(cl_pipe(&pipe), "create a pipe")
+        if SystemProgram.path("journalctl") == nil { throw Complaint("this host has no journalctl") }
+        let deadline = ContinuousClock.now + .seconds(Patient.querySeconds)
         let arguments = ["--unit=selvage", "--lines=\(DoctorLimits.logLines)", "--output=short-iso", "--no-pager"]
-        // It ends with this thread, or with the command if it hangs.
-        let started = Result {
-            try Spawn(
-                program: program, arguments: ["journalctl"] + arguments, output: pipe[1], error: pipe[1],
-                diesWithParent: true
-            ).start()
-        }
-        close(pipe[1])
-        defer {
-            close(pipe[0])
-            if let process = try? started.get() { waitpid(process, nil, 0) }
-        }
-        _ = try started.get()
-        return try readAll(from: pipe[0], name: "the journal", limit: 64 * logBytes)
+        return Array(try HostTool { _ in ContinuousClock.now < deadline }.run(["journalctl"] + arguments).utf8)
     }
 }

@@ -10,9 +10,6 @@ extension SystemProgram {
         defer { close(null) }
         let spawn = Spawn(
             program: program, arguments: command, input: null, output: null, error: showsErrors ? STDERR_FILENO : null)
-        guard let process = try? spawn.start() else { return false }
-        var status: Int32 = -1
-        while waitpid(process, &status, 0) < 0, errno == EINTR {}
-        return status == 0
+        return (try? spawn.run()) == 0
     }
 }

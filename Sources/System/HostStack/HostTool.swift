@@ -4,7 +4,7 @@ import Glibc
 import Linux
 import Wire
 
-/// Runs `nft` and `iptables`. Input and output are files in memory, so a full disk doesn't matter.
+/// Runs programs such as `nft`. Input and output are files in memory, so a full disk doesn't matter.
 package struct HostTool: Sendable {
     /// Seconds after which a run counts as hanging, and after which it is killed.
     package static let slowSeconds: UInt64 = 5

@@ -58,6 +58,13 @@ package struct Spawn {
         }
     }
 
+    /// Starts the process and waits for its end. Returns its exit status, or 128 plus the signal that killed it.
+    package func run() throws -> Int32 {
+        var status: Int32 = 0
+        try SystemError.check(cl_wait(try start(), 0, &status), "wait for \(arguments.first ?? program)")
+        return status
+    }
+
     /// Starts the program as process 1 of new namespaces. Returns its process ID in this namespace, or a negative `errno`.
     ///
     /// - Parameters:

@@ -58,18 +58,7 @@ struct LogEntry {
         "{" + members.map { "\(quoted($0)):\(quoted($1))" }.joined(separator: ",") + "}"
     }
 
-    /// A JSON string. `JSONEncoder` would leave C1 controls and bidirectional overrides unescaped.
     private static func quoted(_ text: String) -> String {
-        var result = "\""
-        for scalar in text.unicodeScalars {
-            switch scalar {
-            case "\"", "\\": result += "\\\(scalar)"
-            case "\n": result += "\\n"
-            case _ where scalar.isDisplayControl:
-                result += "\\u" + String(0x10000 + scalar.value, radix: 16).dropFirst()
-            default: result.unicodeScalars.append(scalar)
-            }
-        }
-        return result + "\""
+        "\"" + text.escapingAsJSON(short: ["\"", "\\", "\n"], long: \.isDisplayControl) + "\""
     }
 }

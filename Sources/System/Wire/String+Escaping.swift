@@ -33,9 +33,20 @@ extension String {
     /// The same JSON text, safe to display. JSON itself requires escapes only for C0 controls.
     package var escapingControlCharactersInJSON: String {
         guard utf8.contains(where: { $0 >= 0x7f }) else { return self }
+        return escapingAsJSON(short: []) { $0.value >= 0x7f && $0.isDisplayControl }
+    }
+
+    /// The text with the escapes of a JSON string. `JSONEncoder` would leave C1 controls and bidirectional overrides unescaped.
+    ///
+    /// - Parameters:
+    ///   - short: the characters to escape as `\"`, `\\`, `\n`, `\r` or `\t`.
+    ///   - long: whether to escape another character as `\uXXXX`. It must be below U+10000.
+    package func escapingAsJSON(short: [Unicode.Scalar], long: (Unicode.Scalar) -> Bool) -> String {
         var escaped = ""
         for scalar in unicodeScalars {
-            if scalar.value >= 0x7f, scalar.isDisplayControl {
+            if short.contains(scalar) {
+                escaped += scalar.escaped(asASCII: true)
+            } else if long(scalar) {
                 escaped += "\\u" + String(scalar.value | 0x10000, radix: 16).dropFirst()
             } else {
                 escaped.unicodeScalars.append(scalar)

@@ -64,6 +64,7 @@ struct ProbeTests {
         #expect(HostTexts.seconds(ofHTTPDate: "Sun, 06 Nov 1994 08:49:37 GMT") == 784_111_777)
         #expect(HostTexts.seconds(ofHTTPDate: "Tue, 29 Feb 2000 00:00:00 GMT") == 951_782_400)
         #expect(HostTexts.seconds(ofHTTPDate: "yesterday") == nil)
+        #expect(HostTexts.seconds(ofHTTPDate: "Sun, 06 Nov 1994 08:49:37 CET") == nil)
         #expect(
             ["0.2.0", "0.3.9", "0.4.0", "0.10.0", "1.0.0", ""].filter(HostTexts.lacksDoctor) == ["0.2.0", "0.3.9"])
         let table = """

@@ -41,6 +41,13 @@ struct LogOutputTests {
         #expect(logs[1].lines == [#"{"time":"then","level":"info","component":"rules","message":"m","port":"a/b/c"}"#])
     }
 
+    @Test func `quoted values keep their escapes`() {
+        let log = CapturedLog()
+        log.logger().info("m", metadata: ["v": "\"\\\n\r\t\u{7f}\u{9b}\u{202e}ü"])
+        let escapes = ["000d", "0009", "007f", "009b", "202e"].map { "\\u" + $0 }.joined()
+        #expect(log.lines == [#"T info test: m v="\"\\\n"# + escapes + "ü\""])
+    }
+
     @Test func `no text puts a control character into a line, and JSON keeps the text`() throws {
         var random = SeededRandom(seed: SeededRandom.seed)
         let alphabet = Array("a =\"\\\n\r\t\0\u{1b}\u{7f}\u{9b}\u{2028}\u{202e}\u{301}ü😀".unicodeScalars)

@@ -37,4 +37,11 @@ import Testing
             parse(#"{"a":{"b":null,"d":{"e":null}},"l":[3]}"#))
         #expect(try merged == parse(#"{"a":{"c":2,"d":{}},"l":[3],"x":1}"#))
     }
+
+    @Test func `JSON and YAML keep their escapes`() {
+        let value = Value.string("\"\\/\n\r\t\0\u{7f}\u{9b}\u{2028}\u{feff}\u{fffd}\u{202e}ü😀")
+        let escapes = ["0000", "007f", "009b", "2028", "feff", "fffd"].map { "\\u" + $0 }.joined()
+        let expected = #""\"\\/\n\r\t"# + escapes + "\u{202e}ü😀\""
+        #expect(value.yaml == expected && value.json == Array(expected.utf8))
+    }
 }

@@ -11,4 +11,9 @@ struct EscapingTests {
             #expect(plain.escapingControlCharacters == plain)
         }
     }
+
+    @Test func `JSON text gets escapes only for the controls that its encoder leaves`() {
+        let json = "{\n\t\"a\": \"\\\"\\n\u{7f}\u{9b}\u{202e}ü😀\"}"
+        #expect(json.escapingControlCharactersInJSON == "{\n\t\"a\": \"\\\"\\n\\u007f\\u009b\\u202eü😀\"}")
+    }
 }

@@ -6,6 +6,7 @@ import Editing
 import Fields
 import FoundationEssentials
 import Glibc
+import Linux
 import Manifest
 import Topology
 
@@ -108,20 +109,9 @@ private struct EditedFile {
             to: path)
         // The variables may have arguments. The editor must stay in this process group to use the terminal.
         let script = #"eval "exec ${VISUAL:-${EDITOR:-$(command -v editor || echo vi)}} \"\$0\"""#
-        let arguments = ["sh", "-c", script, path].map { (word: String) in strdup(word) }
-        defer { for argument in arguments { free(argument) } }
-        var (process, status, attributes, signals) = (pid_t(), Int32(1), posix_spawnattr_t(), sigset_t())
-        posix_spawnattr_init(&attributes)
-        defer { posix_spawnattr_destroy(&attributes) }
-        // The threads of tasks block signals, and the editor would inherit that.
-        posix_spawnattr_setsigmask(&attributes, &signals)
-        posix_spawnattr_setflags(&attributes, Int16(POSIX_SPAWN_SETSIGMASK))
-        if posix_spawn(&process, "/bin/sh", nil, &attributes, arguments + [nil], environ) == 0 {
-            let interrupt = signal(SIGINT, SIG_IGN)
-            while waitpid(process, &status, 0) < 0, errno == EINTR {}
-            signal(SIGINT, interrupt)
-        }
-        guard status == 0 else {
+        let interrupt = signal(SIGINT, SIG_IGN)
+        defer { signal(SIGINT, interrupt) }
+        guard try Spawn(program: "/bin/sh", arguments: ["sh", "-c", script, path]).run() == 0 else {
             throw Complaint("the editor failed, so nothing was applied", remedy: "check $VISUAL and $EDITOR")
         }
         return try text()
