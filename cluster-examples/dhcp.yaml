@@ -39,7 +39,7 @@ tenants:
 
 lab:
   hosts: [h1, h2, h3]
-  machines:
+  workloads:
     acme/office/desk: { host: h1 }
     acme/office/laptop: { host: h2 }
     acme/office/phone: { host: h3 }

@@ -22,7 +22,7 @@ tenants:
 
 lab:
   hosts: [h1, h2, h3]
-  machines:
+  workloads:
     acme/web/vm1: { host: h1, address: [10.0.1.11/24, "fd00:1::11/64"] }
     acme/web/vm2: { host: h2, address: [10.0.1.12/24, "fd00:1::12/64"] }
     acme/db/sql: { host: h3, address: [10.0.2.21/24, "fd00:2::21/64"] }

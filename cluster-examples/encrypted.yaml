@@ -13,7 +13,7 @@ tenants:
 
 lab:
   hosts: [h1, h2, h3]
-  machines:
+  workloads:
     acme/web/vm1: { host: h1, address: 10.0.1.11/24 }
     acme/web/vm2: { host: h2, address: 10.0.1.12/24 }
     acme/web/vm3: { host: h3, address: 10.0.1.13/24 }

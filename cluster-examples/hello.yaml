@@ -10,7 +10,7 @@ tenants:
 
 lab:                              # only `selvage lab` reads this part
   hosts: [h1, h2]
-  machines:                       # the workloads attached to the ports
+  workloads:                      # the workloads attached to the ports
     acme/web/vm1: { host: h1, address: 10.0.1.11/24 }
     acme/web/vm2: { host: h2, address: 10.0.1.12/24 }
   expect:

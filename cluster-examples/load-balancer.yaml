@@ -19,7 +19,7 @@ tenants:
       # connections. Neither does a member that fails the HTTP health check.
       www:
         algorithm: round-robin
-        monitor: { type: http, path: /, status: 200-399, delay: 1, timeout: 0.5 }
+        healthCheck: { type: http, path: /, status: 200-399, delay: 1, timeout: 0.5 }
         members:
           - { address: 10.0.1.11, port: 8080 }
           - { address: 10.0.1.12, port: 8080, weight: 2 }
@@ -54,7 +54,7 @@ tenants:
 
 lab:
   hosts: [h1, h2, h3]
-  machines:
+  workloads:
     shop/web/www1: { host: h1, address: [10.0.1.11/24, "fd00:1::11/64"] }
     shop/web/www2: { host: h2, address: 10.0.1.12/24 }
     shop/web/www3: { host: h3, address: 10.0.1.13/24 }

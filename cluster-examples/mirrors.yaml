@@ -26,7 +26,7 @@ tenants:
       outside: { from: [web, db], to: erspan 203.0.113.9 session 7, enabled: false }
 lab:
   hosts: [h1, h2, h3]
-  machines:
+  workloads:
     shop/web/www1: { host: h1, address: 10.0.1.11/24 }
     shop/web/www2: { host: h2, address: 10.0.1.12/24 }
     shop/db/main: { host: h2, address: 10.0.2.21/24 }

@@ -18,7 +18,7 @@ tenants:
         ports: [speaker, stand]
 lab:
   hosts: [h1, h2, h3]
-  machines:
+  workloads:
     studio/stage/camera: { host: h1, address: [10.0.1.11/24, "fd00:1::11/64"] }
     studio/stage/screen: { host: h2, address: [10.0.1.12/24, "fd00:1::12/64"] }
     studio/stage/recorder: { host: h3, address: [10.0.1.13/24, "fd00:1::13/64"] }

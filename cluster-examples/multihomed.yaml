@@ -60,7 +60,7 @@ tenants:
 
 lab:
   hosts: [h1, h2, h3]
-  machines:
+  workloads:
     acme/web/www1: { host: h2, address: 10.0.1.11/24 }
     acme/web/www2: { host: h3, address: 10.0.1.12/24 }
   outside:

@@ -26,7 +26,7 @@ tenants:
       edge: { links: [{ bridge: office }, { bridge: desk }] }
 lab:
   hosts: [h1, h2, h3]
-  machines:
+  workloads:
     acme/office/vm1: { host: h1, address: 10.0.1.11/24 }
     acme/office/vm2: { host: h2, address: 10.0.1.12/24 }
     acme/office/vm3: { host: h3, address: 10.0.1.13/24 }

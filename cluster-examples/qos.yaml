@@ -20,7 +20,7 @@ tenants:
 
 lab:
   hosts: [h1, h2]
-  machines:
+  workloads:
     acme/office/phone: { host: h1, address: 10.0.1.11/24 }
     acme/office/backup: { host: h2, address: 10.0.1.12/24 }
     acme/office/desk: { host: h1, address: 10.0.1.13/24 }

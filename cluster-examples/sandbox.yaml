@@ -33,7 +33,7 @@ tenants:
 
 lab:
   hosts: [h1, h2, h3]
-  machines:
+  workloads:
     acme/ci/job1: { host: h1, address: 10.0.1.11/24 }
     acme/ci/job2: { host: h2, address: 10.0.1.12/24 }
     acme/ci/build: { host: h3, address: 10.0.1.13/24 }

@@ -41,7 +41,7 @@ tenants:
 
 lab:
   hosts: [h1, h2, h3]
-  machines:
+  workloads:
     acme/web/vm1:       { host: h1, address: 10.0.1.11/24 }
     acme/web/vm2:       { host: h2, address: 10.0.1.12/24 }
     acme/db/sql1:       { host: h3, address: 10.0.2.21/24 }

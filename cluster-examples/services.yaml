@@ -16,10 +16,10 @@ tenants:
         subnet: 10.0.1.0/24
         ports:
           www1:
-            services:
+            serviceChain:
               - { through: [firewall/inside, firewall/outside], vlan: 10 }
           www2:
-            services:
+            serviceChain:
               - through: [firewall/inside, firewall/outside]
                 vlan: 20
                 fail: open
@@ -32,7 +32,7 @@ tenants:
       gw: { links: [{ bridge: web }, { bridge: clients }] }
 lab:
   hosts: [h1, h2, h3]
-  machines:
+  workloads:
     shop/web/www1: { host: h1, address: 10.0.1.11/24 }
     shop/web/www2: { host: h2, address: 10.0.1.12/24 }
     shop/clients/laptop: { host: h2, address: 10.0.2.21/24 }

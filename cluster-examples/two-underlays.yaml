@@ -20,7 +20,7 @@ tenants:
         nat: [{ source: 10.0.1.0/24, destination: 10.0.2.0/24, action: masquerade }]
 lab:
   hosts: [h1, h2, h3]
-  machines:
+  workloads:
     acme/app/app1: { host: h1, address: 10.0.1.11/24 }
     acme/app/app2: { host: h2, address: 10.0.1.12/24 }
     acme/app/app3: { host: h3, address: 10.0.1.13/24 }

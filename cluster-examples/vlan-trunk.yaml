@@ -25,7 +25,7 @@ tenants:
 
 lab:
   hosts: [h1, h2, h3]
-  machines:
+  workloads:
     campus/floor/firewall:
       host: h1
       address: 10.99.0.2/24

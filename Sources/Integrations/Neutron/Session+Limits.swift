@@ -17,7 +17,7 @@ extension Session {
             // Clients look for the first words.
             throw NeutronError(
                 409, "OverQuota",
-                "Quota exceeded for resources: \(kinds.map(\.rawValue)). The limit \(limit.rawValue) is \(most): "
+                "Quota exceeded for resources: \(kinds.map(\.rawValue)). The limit \(limit.name) is \(most): "
                     + "delete some, or ask an operator to raise this quota for tenant \(project)")
         }
     }

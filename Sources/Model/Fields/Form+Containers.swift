@@ -34,19 +34,25 @@ extension Form {
     /// Values by name. `known` lists the names in order, if they are fixed.
     package static func dictionary<K, V>(_ key: Form<K>, _ form: Form<V>, known: [String]? = nil) -> Form
     where T == [K: V] {
+        let manifestNames = known?.map(KeyAliases.key(forAPIName:))
         var map = Form("map: \(form.syntax)", .map(form.schema)) { value, scope in
             var result: [K: V] = [:]
-            for member in scope.reading.members(value, scope.object, known: known) {
-                guard let name = key.read(member.name, scope) else { continue }
+            let names = scope.reading.dialect == .manifest ? manifestNames : known
+            for member in scope.reading.members(value, scope.object, known: names) {
+                var inAPI = member
+                if let known, let index = names?.firstIndex(of: member.key) { inAPI.key = known[index] }
+                guard let name = key.read(inAPI.name, scope) else { continue }
                 result[name] = scope.reading.read(form, member.value, scope.object, member.key)
             }
             return result
         } write: { dictionary, style in
             let members = dictionary.map { Value.Member(key.write($0.key, style).words(), form.write($0.value, style)) }
             func order(_ member: Value.Member) -> (Int, String) { (known?.firstIndex(of: member.key) ?? 0, member.key) }
-            return Value(.object(members.sorted { order($0) < order($1) }))
+            let sorted = members.sorted { order($0) < order($1) }
+            guard known != nil, style.dialect == .manifest else { return Value(.object(sorted)) }
+            return Value(.object(sorted.map { Value.Member(KeyAliases.key(forAPIName: $0.key), $0.value) }))
         }
-        map.entryNames = known ?? []
+        map.entryNames = manifestNames ?? []
         return map.matching(form.pattern)
     }
 

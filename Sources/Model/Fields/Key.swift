@@ -34,6 +34,8 @@ package struct Key: Sendable {
     package var apiName: String
     /// Further names that manifests and commands accept in this record only. See also ``KeyAliases``.
     package var aliases: [String] = []
+    /// Whether the manual, messages and completions leave the key out, because another key replaces it.
+    package var isSuperseded = false
     package var help: String
     package var syntax: String
     package var schema: Schema
@@ -82,9 +84,6 @@ package struct Key: Sendable {
         return normalize(value, Scope(reading, "", path: "tenant/name")) != nil && reading.mistakes.isEmpty
     }
 
-    /// All aliases.
-    package var otherNames: [String] { [KeyAliases.byKey[name]].compactMap(\.self) + aliases }
-
     package func exists(in dialect: Dialect) -> Bool { onlyDialect == nil || onlyDialect == dialect }
     package func name(in dialect: Dialect) -> String { dialect == .api ? apiName : name }
 
@@ -120,21 +119,6 @@ extension [Key] {
             guard let value = record[key.apiName] else { return format }
             return value.items.reduce(Swift.max(format, key.since)) { Swift.max($0, key.inner.format(of: $1)) }
         }
-    }
-
-    /// A manifest's record without the keys that are newer than a command format. A list item with such a key is left out.
-    package func omittingKeys(newerThan format: UInt8, from record: Value) -> Value {
-        var record = record
-        for key in written(in: .manifest) where key.newestFormat > format {
-            guard let value = record[key.name] else { continue }
-            func older(_ item: Value) -> Value { key.inner.omittingKeys(newerThan: format, from: item) }
-            if key.since > format {
-                record[key.name] = nil
-            } else {
-                record[key.name] = value.isArray ? .array(value.items.filter { older($0) == $0 }) : older(value)
-            }
-        }
-        return record
     }
 
     /// The name of a field that differs between records, given as JSON, although tenants may not change it.

@@ -1,23 +1,24 @@
 // SPDX-License-Identifier: Apache-2.0
 
-/// The usual networking terms for keys that were released under other names.
+/// Keys whose names in the API and in storage aren't the usual networking terms, which manifests use.
 ///
-/// Manifests and the editing commands accept an alias wherever its key is valid. Output and the API's objects have only
-/// the released key.
+/// Exports of 0.7.0 and earlier have the API's names, so manifests and the editing commands accept them as aliases for ever.
 package enum KeyAliases {
     package static let byKey = [
-        "card": "nic",
-        "far": "multihop",
-        "floatingAddresses": "floatingIPs",
-        "lifetimes": "timeouts",
-        "machines": "workloads",
-        "monitor": "healthCheck",
-        "services": "serviceChain",
-        "tell": "export",
-        "translations": "natMappings",
-        "translationsPerPort": "natMappingsPerPort",
+        "export": "tell",
+        "floatingIPs": "floatingAddresses",
+        "healthCheck": "monitor",
+        "multihop": "far",
+        "natMappings": "translations",
+        "natMappingsPerPort": "translationsPerPort",
+        "nic": "card",
+        "serviceChain": "services",
+        "timeouts": "lifetimes",
     ]
     private static let keysByAlias = Dictionary(uniqueKeysWithValues: byKey.map { ($1, $0) })
+
+    /// The manifest's name for a name in the API.
+    package static func key(forAPIName name: String) -> String { keysByAlias[name] ?? name }
 
     /// Returns `nil` unless `name` is the alias of a known key.
     package static func key(for name: String, among known: [String]) -> String? {

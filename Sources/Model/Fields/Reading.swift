@@ -47,10 +47,9 @@ package final class Reading {
                 mistake(member.name, object, "has both \(key) and its alias \(member.key)", "remove one of them")
                 return false
             }
-            let names = known + aliased.compactMap { KeyAliases.byKey[$0] }
             mistake(
                 member.name, object, "\"\(member.key)\" is not known here",
-                mistakes.count < 1000 ? suggestion(member.key, names) : "remove it")
+                mistakes.count < 1000 ? suggestion(member.key, known) : "remove it")
             return false
         }
     }

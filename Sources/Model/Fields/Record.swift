@@ -57,7 +57,8 @@ extension Record {
             {
                 return read(resolved, scope, fields: fields, besides: others)
             }
-            _ = reading.members(given, scope.object, known: known + others)
+            let listed = keys.filter { !$0.isSuperseded || given[$0.name] != nil }.map { $0.name(in: dialect) }
+            _ = reading.members(given, scope.object, known: listed + others)
         }
         guard given.isObject || given.isNull else { return false }
         for index in 0..<own.count where present &>> UInt64(index) & 1 == 1 {

@@ -145,6 +145,8 @@ package final class RecordField<Root: Record>: @unchecked Sendable {
     package func inAPI(_ name: String) -> Self { with { $0.key.apiName = name } }
     /// See ``Key/aliases``.
     package func aliased(_ names: String...) -> Self { with { $0.key.aliases = names } }
+    /// See ``Key/isSuperseded``.
+    package func superseded() -> Self { with { $0.key.isSuperseded = true } }
     /// See ``Key/isInline``.
     package func inline() -> Self { with { $0.key.isInline = true } }
     /// Writes the default too: in one dialect, or in both.

@@ -9,12 +9,18 @@ extension ManifestReader {
     private static let underlays: [UInt32] = [0xc000_0200, 0xc633_6400, 0xcb00_7100]
 
     mutating func readLab(_ node: Value) {
-        var plan = LabPlan()
+        var (plan, node) = (LabPlan(), node)
+        // Not in `KeyAliases`, where the alias would also apply to the `workloads` of bridges.
+        if node["workloads"] == nil, let index = node.members.firstIndex(where: { $0.key == "machines" }) {
+            node.members[index].key = "workloads"
+        }
         let fields = Dictionary(
-            yaml.members(node, "lab", known: ["hosts", "userspace", "fabric", "machines", "outside", "lans", "expect"])
-                .map {
-                    ($0.key, $0.value)
-                },
+            yaml.members(
+                node, "lab", known: ["hosts", "userspace", "fabric", "workloads", "outside", "lans", "expect"]
+            )
+            .map {
+                ($0.key, $0.value)
+            },
             uniquingKeysWith: { a, _ in a })
         let zones = ["default"] + topology.zones.keys.filter { $0 != "default" }.sorted()
         if zones.count > LabPlan.mostZones {
@@ -62,7 +68,7 @@ extension ManifestReader {
                 plan.fabric.append(name)
             }
         }
-        for entry in yaml.members(fields["machines"], "lab") { readMachine(entry.key, entry.name, entry.value, &plan) }
+        for entry in yaml.members(fields["workloads"], "lab") { readMachine(entry.key, entry.name, entry.value, &plan) }
         if let node = fields["outside"] { readOutside(node, &plan) }
         if let node = fields["lans"] { readLANs(node, &plan) }
         for (path, machine) in plan.machines {

@@ -44,8 +44,11 @@ package enum ManifestSchema {
     private static func record(_ keys: [Key], besides others: [String: Value] = [:]) -> Value {
         var properties = others
         for key in keys.written(in: .manifest) {
-            properties[key.name] = field(key)
-            for alias in key.otherNames { properties[alias] = properties[key.name] }
+            let schema = field(key)
+            // Editors accept these names, but don't offer them.
+            let unlisted = schema.merging(["doNotSuggest": true])
+            for name in [key.name] + key.aliases { properties[name] = key.isSuperseded ? unlisted : schema }
+            if KeyAliases.byKey[key.name] == key.apiName { properties[key.apiName] = unlisted }
         }
         return ["properties": .object(properties), "additionalProperties": false]
     }

@@ -90,7 +90,7 @@ extension KubernetesCluster.Settings: Record {
         Field(
             "restrictLearners", \.restrictsLearners, .flag,
             "Same as the top-level `restrictWorkers`, and so affects the whole Selvage cluster"
-        ).needs("dedicatedHosts").since(KubernetesCluster.dedicatedHostsFormat),
+        ).superseded().needs("dedicatedHosts").since(KubernetesCluster.dedicatedHostsFormat),
         Field(
             "dnsServers", \.dnsServers, Port.dnsProxyList,
             "DNS servers whose replies count for the `domainNames` of ClusterNetworkPolicies; 8 at most"

@@ -138,8 +138,9 @@ extension ClusterCommand {
         @Option(help: "Role of the new node: voter, learner, or auto (voter until the cluster has five voters).")
         var role = "auto"
         @Option(help: "How many nodes may join with the token.") var uses = 1
-        @Flag(help: "Same as list.") var list = false
-        @Option(help: "Same as delete: revoke a join token. Pass its ID or the full token.") var delete: String?
+        // The spellings of `list` and `delete` that 0.7.0 documents.
+        @Flag(help: .private) var list = false
+        @Option(help: .private) var delete: String?
         @OptionGroup var client: ClientOptions
 
         func perform() async throws {
@@ -182,11 +183,11 @@ extension ClusterCommand {
         }
 
         private static func row(_ token: TokenAnswer) -> [String] {
-            let nodes = token.nodes ?? token.usedBy.map { [$0] } ?? []
+            let nodes = token.nodes
             let names = nodes.prefix(3).joined(separator: ",") + (nodes.count > 3 ? ",+\(nodes.count - 3)" : "")
             return [
                 token.id, token.role, token.expires, nodes.isEmpty ? "-" : names,
-                "\(Int(token.uses ?? 1) - nodes.count)",
+                "\(Int(token.uses) - nodes.count)",
             ]
         }
     }

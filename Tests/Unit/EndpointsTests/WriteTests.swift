@@ -161,7 +161,8 @@ import Wire
             let (acme, admin) = (site.client(.tenant("acme")), site.client(.operator))
             await admin.call("PUT", "/v1/tenants/acme", ["limits": [limit: .integer(most)]])
             let refused = await acme.send("PUT", "/v1/\(object)", body)
-            #expect(refused.status == 409 && refused.text.contains("the limit \(limit) is \(most)"), "\(refused.text)")
+            let name = limit == "floatingAddresses" ? "floatingIPs" : limit
+            #expect(refused.status == 409 && refused.text.contains("the limit \(name) is \(most)"), "\(refused.text)")
             #expect(await admin.send("PUT", "/v1/\(object)", body).status < 300)
             // Beyond the limit by now, the tenant may still change and delete what it has.
             #expect(await acme.send("PUT", "/v1/\(object)", body).status == 200)

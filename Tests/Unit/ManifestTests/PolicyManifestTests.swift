@@ -385,7 +385,7 @@ import Wire
                     routers: { gw: { links: [{ bridge: a, address: 10.0.0.1/24 }] } }
                 """, file: "m")
         } catch { told = "\(error)" }
-        #expect(told.contains(part) && told.contains("services"), "no word of \(part) in \(told)")
+        #expect(told.contains(part) && told.contains("serviceChain"), "no word of \(part) in \(told)")
     }
 
     private func limiting(_ qos: String) -> String {

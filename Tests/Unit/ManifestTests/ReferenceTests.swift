@@ -23,13 +23,13 @@ let repository = "/" + #filePath.split(separator: "/").dropLast(4).joined(separa
     }
 
     private func table(_ keys: [Key]) -> [String] {
-        let keys = keys.filter { $0.exists(in: .manifest) }.flatMap { key in
+        let keys = keys.filter { $0.exists(in: .manifest) && !$0.isSuperseded }.flatMap { key in
             key.isInline && key.inner.count < Condition.fields.count ? key.inner : [key]
         }
         let rows = keys.filter { !$0.name.hasPrefix("not") }.map { key in
             if key.isInline { return "| [conditions](#conditions) | | \(key.usual) | \(key.help) |" }
             let names = keys.filter { $0.name == key.name || $0.name.lowercased() == "not" + key.name.lowercased() }.map
-            { "`\($0.name)`" + $0.otherNames.map { " or `\($0)`" }.joined() }
+            { "`\($0.name)`" + $0.aliases.map { " or `\($0)`" }.joined() }
             let usual = key.requiredIn.contains(.manifest) ? "required" : key.usual.isEmpty ? "none" : key.usual
             return
                 "| \(names.joined(separator: ", "))\(key.access == .tenants ? "" : " **op**") | \(key.syntax) | \(usual) | \(key.help) |"
@@ -55,7 +55,7 @@ let repository = "/" + #filePath.split(separator: "/").dropLast(4).joined(separa
             Issue.record("docs/reference/manifest.md differs from the declarations: run make reference")
         }
         func missing(_ keys: [Key]) -> [String] {
-            keys.written(in: .manifest).flatMap {
+            keys.written(in: .manifest).filter { !$0.isSuperseded }.flatMap {
                 (new.contains("| \($0.help) |") ? [] : [$0.name]) + missing($0.inner)
             }
         }

@@ -73,7 +73,7 @@ extension APIError {
         _ limit: TenantSettings.Limit, of tenant: String, _ usage: Int, _ most: UInt32, _ remedy: String
     ) -> APIError {
         let problem = Problem(
-            "tenant \(tenant)", "the limit \(limit.rawValue) is \(most), and this change needs \(usage)",
+            "tenant \(tenant)", "the limit \(limit.name) is \(most), and this change needs \(usage)",
             remedy: "\(remedy), or ask an operator to raise it in the tenant's limits")
         return APIError(409, "over-limit", "Over a limit", "\(problem.object): \(problem.reason)", problems: [problem])
     }

@@ -53,8 +53,8 @@ extension Pool: TenantObject, OwnableObject {
             "hostZones", \.hostZones, .dictionary(.name, .name),
             "Availability zone of each host, for the members' `forZones`"
         ).since(preferencesFormat),
-        Field("monitor", \.monitor, .optional(.record()), "Health checks").planned {
-            [("monitor", $0.monitor?.description ?? "")]
+        Field("healthCheck", \.monitor, .optional(.record()), "Health checks").inAPI("monitor").planned {
+            [("healthCheck", $0.monitor?.description ?? "")]
         },
         Field("members", \.members, .records(), "Backend servers; 1024 at most").always(in: .api).keepingItems()
             .labeled("member").planned { $0.members.map { ("member \($0.name)", $0.plannedSettings) } },

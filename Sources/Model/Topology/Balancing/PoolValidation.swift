@@ -41,7 +41,7 @@ extension Topology {
     }
 
     private func check(_ monitor: HealthMonitor, of pool: Pool, _ found: inout [Problem]) {
-        let name = "pool \(pool.path) monitor"
+        let name = "pool \(pool.path) healthCheck"
         if !HealthMonitor.times.contains(monitor.delay) || !HealthMonitor.times.contains(monitor.timeout)
             || monitor.timeout > monitor.delay
         {

@@ -120,12 +120,12 @@ extension Port: OwnableObject {
         )
         .changed(by: .operators),
         Field(
-            "services", .records(),
+            "serviceChain", .records(),
             "Bridge ports: service chain for the workload's traffic; 4 service functions at most",
             get: \.services,
             set: { $0.services = $1 }
         )
-        .only(if: \.isOfBridge)
+        .inAPI("services").only(if: \.isOfBridge)
         .planned { zip(1..., $0.services).map { ("service \($0)", $1.text) } },
         Field(
             "peers", .records(), "Router ports: BGP peers of an uplink; 64 at most", get: \.bgp.peers,
@@ -155,7 +155,8 @@ extension Port: OwnableObject {
             "Bridge ports: DNS servers that the host queries for the workload, so that `domains` apply; 8 at most",
             get: \.dnsProxy, set: { $0.dnsProxy = $1 }
         )
-        .only(if: \.isOfBridge).excludes("services").changed(by: .operators).since(DomainPattern.format),
+        .only(if: \.isOfBridge).excludes("serviceChain", "services").changed(by: .operators).since(
+            DomainPattern.format),
         Field(
             "owner", .optional(.name), "Program that manages the object. Kept until set to `none`", get: \.owner,
             set: { $0.owner = $1 }
@@ -195,10 +196,10 @@ extension Port: OwnableObject {
         )
         .only(if: \.isOfBridge).since(6),
         Field(
-            "card", .optional(.card), "Bridge ports: NIC that the port shares with `host`", get: \.card,
+            "nic", .optional(.card), "Bridge ports: NIC that the port shares with `host`", get: \.card,
             set: { $0.card = $1 }
         )
-        .only(if: \.isOfBridge).changed(by: .operators).excludes("vxlan", "peer").since(6),
+        .inAPI("card").only(if: \.isOfBridge).changed(by: .operators).excludes("vxlan", "peer").since(6),
         Field(
             "hostname", .optional(.domain), "Bridge ports: host name for cloud-init", get: \.metadata.hostname,
             set: { $0.metadata.hostname = $1 }
@@ -351,7 +352,7 @@ extension Port: OwnableObject {
         }
         if rare != nil {
             if card != nil, interface ?? impliedInterface != impliedInterface {
-                throw Mistake("has both nic (card) and interface", "leave out one of them")
+                throw Mistake("has both nic and interface", "leave out one of them")
             }
             if self.host == nil || next?.host == self.host { next = nil }
             if self.host == nil { (keep, published) = (nil, []) }

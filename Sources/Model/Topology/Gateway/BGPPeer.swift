@@ -163,7 +163,7 @@ extension BGPPeer: Record {
             "address", \.address, .address, "Peer address. Must be in a subnet of the port, unless the peer is multihop"
         ).required().identifyingItem(),
         Field("as", \.system, .system, "AS number of the peer").required(),
-        Field("far", \.isFar, .flag, "Multihop: the peer is not directly connected"),
+        Field("multihop", \.isFar, .flag, "Multihop: the peer is not directly connected").inAPI("far"),
         Field("bothFamilies", \.hasBothFamilies, .flag, "Exchanges both IPv4 and IPv6 routes in this session").since(
             bothFamiliesFormat),
         Field("password", \.password, .optional(.checked("up to 80 characters") { !$0.isEmpty }), "TCP MD5 password")
@@ -176,7 +176,8 @@ extension BGPPeer: Record {
         Field("gracefulRestart", \.restartsGracefully, .flag, "Keeps routes while a routing daemon restarts"),
         Field("accept", \.accepted, matches, "Import filter: prefixes to accept from the peer").usually("all"),
         Field("refuse", \.refused, matches, "Import filter: prefixes to always reject"),
-        Field("tell", \.told, matches, "Export filter: prefixes to advertise to the peer").usually("all"),
+        Field("export", \.told, matches, "Export filter: prefixes to advertise to the peer").inAPI("tell").usually(
+            "all"),
         Field("defaultOnly", \.acceptsOnlyDefault, .flag, "Accepts only default routes from the peer").excludes(
             "accept"),
         Field(

@@ -165,7 +165,7 @@ extension BGPPeer {
             }
         }
         for (name, count) in [
-            ("accept", accepted.count), ("refuse", refused.count), ("tell", told.count),
+            ("accept", accepted.count), ("refuse", refused.count), ("export", told.count),
             ("communities", communities.count),
         ] where count > BGPPeer.mostListed {
             list.append(("has \(count) entries in \(name)", "use \(BGPPeer.mostListed) at most"))

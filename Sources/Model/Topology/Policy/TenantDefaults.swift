@@ -26,7 +26,7 @@ extension TenantDefaults: OperatorObject {
         .inAPI("limits").always()
         .planned { defaults in
             TenantSettings.Limit.allCases.compactMap { limit in
-                limit.standard.map { (limit.rawValue, "\(defaults.limits[limit] ?? $0)") }
+                limit.standard.map { (limit.name, "\(defaults.limits[limit] ?? $0)") }
             }
         }
     ]

@@ -28,6 +28,9 @@ package struct TenantSettings: Sendable, Equatable {
         /// Objects that one change creates or replaces.
         case objectsPerChange
 
+        /// The name in manifests and messages. The API and storage use the raw value.
+        package var name: String { KeyAliases.key(forAPIName: rawValue) }
+
         /// The value in a cluster with ``TenantDefaults``; `nil` for the limits of connections, which all clusters have.
         package var standard: UInt32? {
             switch self {
@@ -78,7 +81,7 @@ extension Topology {
         for (limit, value) in settings.limits.sorted(by: { $0.key.rawValue < $1.key.rawValue })
         where !(1...TenantSettings.largestLimit).contains(value) {
             found.add(
-                "tenant \(settings.name)", "\(limit.rawValue) is \(value)",
+                "tenant \(settings.name)", "\(limit.name) is \(value)",
                 remedy: "use 1 to \(TenantSettings.largestLimit)")
         }
         for (lifetime, value) in settings.lifetimes.sorted(by: { $0.key.rawValue < $1.key.rawValue })
@@ -100,15 +103,15 @@ extension TenantSettings: OperatorObject {
         )
         .written { $1 == .api || !$0.limits.isEmpty || $0.lifetimes.isEmpty }.planned { $0.lines("limits", unit: "") },
         Field(
-            "lifetimes", \.lifetimes,
+            "timeouts", \.lifetimes,
             .dictionary(.choice, .seconds(1...longestLifetime), known: Lifetime.allCases.map(\.rawValue)),
             "Idle timeouts of connections and resolved names, in seconds"
         )
-        .always(in: .api).planned { $0.lines("lifetimes", unit: " s") },
+        .inAPI("lifetimes").always(in: .api).planned { $0.lines("lifetimes", unit: " s") },
     ]
 
     private func lines(_ key: String, unit: String) -> [Field.Line] {
-        (value(.api)[key]?.members ?? []).map { ($0.key, $0.value.words() + unit) }
+        (value(.api)[key]?.members ?? []).map { (KeyAliases.key(forAPIName: $0.key), $0.value.words() + unit) }
     }
 
     package func check(in topology: Topology, _ found: inout [Problem]) { topology.check(self, &found) }

@@ -86,21 +86,21 @@ extension ServiceHop: Record {
 extension Topology {
     func checkServices(of port: Port, _ found: inout [Problem]) {
         func problem(_ reason: String, _ remedy: String, _ place: Int? = nil, missingPort: PortPath? = nil) {
-            let name = "\(port.path) services" + (place.map { " \($0 + 1)" } ?? "")
+            let name = "\(port.path) serviceChain" + (place.map { " \($0 + 1)" } ?? "")
             found.add(name, reason, remedy: remedy, missingPort: missingPort)
         }
         if port.kind == .router || port.isMonitor {
-            problem("aren't supported on a router's port", "set them on a workload port")
+            problem("isn't supported on a router's port", "set it on a workload port")
         }
-        if case .peer = port.attachment { problem("aren't supported on a link", "set them on a workload port") }
+        if case .peer = port.attachment { problem("isn't supported on a link", "set it on a workload port") }
         if case .trunk = port.vlan {
             problem(
-                "aren't supported on a trunk",
+                "isn't supported on a trunk",
                 "use a separate port for each VLAN, or redirect traffic inside the workload")
         }
         if port.services.count > ServiceHop.mostPerPort {
             problem(
-                "have \(port.services.count) entries, but the limit is \(ServiceHop.mostPerPort)",
+                "has \(port.services.count) entries, but the limit is \(ServiceHop.mostPerPort)",
                 "combine some of the services")
         }
         for (place, hop) in port.services.enumerated() {
@@ -112,7 +112,7 @@ extension Topology {
             }
             if hop.vlan > 4094 { problem("has vlan \(hop.vlan)", "use 1 to 4094", place) }
             checkMatch(
-                hop.conditions, of: "\(port.path) services \(place + 1)", port.path.device.tenant,
+                hop.conditions, of: "\(port.path) serviceChain \(place + 1)", port.path.device.tenant,
                 most: ServiceHop.mostConditions, &found)
             for path in hop.ports {
                 guard let service = ports[path] else {

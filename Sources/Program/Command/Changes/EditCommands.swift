@@ -59,7 +59,8 @@ extension CompletionKind {
             let keys = words.lazy.compactMap { try? Objects.kind($0) }.first?.editableKeys ?? []
             let lists = keys.filter { $0.shape == .list || $0.shape == .map }
             let named = lists.first { words.prefix(index).contains($0.name) }
-            let all = (ofLists ? named?.inner.written(in: .manifest) : keys)?.map { $0.name + "=" } ?? lists.map(\.name)
+            let offered = (ofLists ? named?.inner.written(in: .manifest) : keys)?.filter { !$0.isSuperseded }
+            let all = offered?.map { $0.name + "=" } ?? lists.map(\.name)
             return all.filter { $0.hasPrefix(prefix) }
         }
     }
