@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 import CLinux
 import FoundationEssentials
+import Glibc
 
 /// Decodes the files that users write. Foundation accepts UTF-8, and UTF-16 with a byte order mark.
 package enum TextFile {
