@@ -12,6 +12,8 @@ tenants:
     securityGroups:
       # These connections take the fast path, so hosts record their conntrack entries.
       ssh: { in: [{ protocol: tcp, port: 22 }] }
+      # Hosts store the names that this group's members resolve.
+      mirror: { out: [{ protocol: tcp, port: 80, domains: "*.mirror.example" }] }
     pools:
       # Clients come back to their server; members are checked.
       www: { persistence: 3600, monitor: { type: tcp, delay: 0.5, timeout: 0.5 }, members: [{ address: 10.0.1.11, port: 8080 }] }
@@ -24,7 +26,10 @@ tenants:
         ra: true
         dhcp: [{ range: 10.0.1.100-10.0.1.199, lease: 86400 }, { subnet: "fd00:1::/64", range: "fd00:1::100-fd00:1::1ff", lease: 86400 }]
         ports: [www, guest]
-      clients: { subnet: [10.0.2.0/24, "fd00:2::/64"], ports: { client: {}, busy: {}, guarded: { security: ssh } } }
+      clients:
+        subnet: [10.0.2.0/24, "fd00:2::/64"]
+        dns: { forward: 192.0.2.1 }
+        ports: { client: {}, busy: {}, guarded: { security: ssh }, sandbox: { security: mirror } }
       gone: {}
     routers:
       gw:
@@ -53,6 +58,7 @@ lab:
     # Only a workload with declared addresses borrows SNAT ports.
     shop/clients/busy: { host: h2, address: [10.0.2.12/24, "fd00:2::12/64"] }
     shop/clients/guarded: { host: h1, address: [10.0.2.13/24, "fd00:2::13/64"] }
+    shop/clients/sandbox: { host: h1, address: [10.0.2.14/24, "fd00:2::14/64"] }
   outside:
     address: [198.51.100.10/24, "2001:db8:ffff::10/64"]
     routers:

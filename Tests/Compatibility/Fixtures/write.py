@@ -15,6 +15,8 @@ the release knows and the files lack is an error: add it to objects.yaml. Takes 
     reattachments           a binding that a host of another cluster made without a quorum
     node/                   the node's other files: identity, certificate, keys (of this test only)
     export.yaml, v1/        what `selvage export` and the lists of the API answered
+
+write_voters.py adds voters/.
 """
 import concurrent.futures
 import json
@@ -43,12 +45,13 @@ FORMATS = {
     4: ("host", {1, 2, 15}), 5: ("zone", {1, 15}), 6: ("chain", {1, 15}), 7: ("port group", {1, 4, 15}), 8: ("address group", {1, 15}),
     9: ("security group", {1, 15}), 10: ("tenant", {1}), 11: ("pool", {1, 2, 14, 15}), 12: ("mirror", {1, 2, 15}),
     13: ("resource of Neutron", {15}), 14: ("tenant default", {15}), 15: ("expectation", {15}), 16: ("protection", {15}),
-    17: ("VIP", {15}), 18: ("Kubernetes cluster", {15}),
+    17: ("VIP", {15}), 18: ("Kubernetes cluster", {15}), 19: ("cluster setting", {15}),
 }
 # Kinds of rows of state.db, see RowKey in Sources/Cluster/Store/State/ClusterState+Rows.swift.
 ROWS = {
     0: "position", 1: "counters", 2: "cluster", 3: "object", 4: "node", 5: "removed node", 6: "token", 7: "authority", 8: "key",
     9: "session", 10: "lease", 11: "answer", 12: "state key", 13: "client certificate", 14: "known secrets", 15: "change", 16: "trial",
+    17: "keys of a node",
 }
 # Conditions of rules, which the API describes by no list. All but the last four can be inverted.
 CONDITIONS = (
@@ -64,7 +67,8 @@ UNSAID = {
     "zones.encrypt: False", "zones.encryption: off", "zones.encryption: accepting", "zones.encryption: sending",
     "pools.locality: any", "pools.members.leaving: False", "vip-objects.announce: False", "vip-objects.publish: False",
     "kubernetes-clusters.kubernetes.retired: False", "kubernetes-clusters.kubernetes.dedicatedHosts: False",
-    "kubernetes-clusters.kubernetes.restrictLearners: False", "hosts.drained: False", "protections.strict: False"}
+    "kubernetes-clusters.kubernetes.restrictLearners: False", "hosts.drained: False", "protections.strict: False",
+    "cluster-settings.restrictWorkers: False"}
 # Lists of the API that are not about stored data.
 NOT_STORED = (
     "/v1/node/", "/v1/watch", "/v1/openapi.json", "/v1/cluster/snapshot", "/v1/export", "/v1/interfaces", "/v1/capture", "/v1/leases",
@@ -85,19 +89,34 @@ server = socket.create_server(("::", 22), family=socket.AF_INET6, dualstack_ipv6
 print(flush=True)
 time.sleep(120)
 """
-# Holds connections whose conntrack entries get records, and opens others through SNAT so often that the workload borrows ports.
+# Tells each client its source port after SNAT.
+REFLECT = """
+import socket
+server = socket.create_server(("::", 81), family=socket.AF_INET6, dualstack_ipv6=True)
+print(flush=True)
+while True:
+    connection, client = server.accept()
+    connection.send(b"%d" % client[1])
+    connection.close()
+"""
+# Holds connections whose conntrack entries get records. Opens others through SNAT until the workload has outgrown its lent blocks,
+# and has a loan, which maps source ports one to one.
 BUSY = """
 import socket, time
 held = [socket.create_connection((address, 22)) for address in ("10.0.2.13", "fd00:2::13")]
-for _ in range(300):
-    for family, address in (socket.AF_INET, "198.51.100.10"), (socket.AF_INET6, "2001:db8:ffff::10"):
-        with socket.socket(family) as client:
-            client.setblocking(False)
-            client.connect_ex((address, 80))
-    time.sleep(0.01)
+for address in "198.51.100.10", "2001:db8:ffff::10":
+    on_loan = 0
+    while on_loan < 30:
+        with socket.create_connection((address, 81), timeout=60) as client:
+            port = int(client.recv(10))
+            on_loan += port >= 33280 and (port ^ client.getsockname()[1]) & 0x3FE == 0
+            client.recv(1)
 print(flush=True)
 time.sleep(120)
 """
+# The upstream DNS server of the bridge shop/clients.
+DNSMASQ = "dnsmasq -k -C /dev/null -u root -g root --pid-file -h -R -z -a 192.0.2.1 -T 3600".split()
+MIRROR = "deb.mirror.example"
 
 
 def fold(source, target):
@@ -152,7 +171,12 @@ def record_journal(binary, directory):
                 files = ["-cf", "/dev/null", "-lf", f"{work}/leases{family}", "-pf", f"{work}/pid{family}"]
                 subprocess.run(execute("shop/web/guest", "dhclient", family, "-1", "-sf", str(script), *files, "eth0"), check=True)
 
-            for machine, source in ("shop/clients/guarded", LISTEN), ("shop/clients/busy", BUSY):
+            programs.append(subprocess.Popen(execute("h1", *DNSMASQ, f"--host-record={MIRROR},198.51.100.10,2001:db8:ffff::10")))
+            for kind in "A", "AAAA":
+                lookup = execute("shop/clients/sandbox", "dig", "+short", "@10.0.2.1", MIRROR, kind)
+                wait_for(lambda: subprocess.run(lookup, capture_output=True).stdout[:1].isdigit(), 30, f"an {kind} record")
+
+            for machine, source in ("shop/clients/guarded", LISTEN), ("outside", REFLECT), ("shop/clients/busy", BUSY):
                 programs.append(subprocess.Popen(execute(machine, sys.executable, "-c", source), stdout=subprocess.PIPE))
                 assert programs[-1].stdout.readline(), f"the program in {machine} failed"
             # The journal records that the flow state of this bridge has ended.
@@ -173,7 +197,7 @@ def record_journal(binary, directory):
                 program.kill()
                 program.wait()
     counts, families = written(directory / "flowstate.db")
-    for kind in ("connection", "translation", "neighbor", "affinity", "lease", "group", "route", "entry", "loan"):
+    for kind in ("connection", "translation", "neighbor", "affinity", "lease", "group", "route", "entry", "loan", "block", "name"):
         assert families.get(kind) == {False, True}, f"{kind} rows are not of both IPv4 and IPv6"
     assert counts.get("station") and counts.get("health"), "no station or health rows"
     database = sqlite3.connect(f"file:{directory}/flowstate.db?immutable=1", uri=True)

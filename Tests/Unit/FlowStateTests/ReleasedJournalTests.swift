@@ -19,7 +19,7 @@ import Wire
     }
 
     @Test func `the releases with files are among them`() {
-        #expect(Releases.all.starts(with: ["0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0"]))
+        #expect(Releases.all.starts(with: ["0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0"]))
     }
 
     @Test(arguments: Releases.all) func `every row in the journal of a release is read and known`(

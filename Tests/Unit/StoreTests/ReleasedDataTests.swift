@@ -27,7 +27,7 @@ import Topology
     }
 
     @Test func `the releases with files are among them`() {
-        #expect(Releases.all.starts(with: ["0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0"]))
+        #expect(Releases.all.starts(with: ["0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0"]))
     }
 
     @Test(arguments: Releases.all) func `log, state and snapshot of a release hold what it exported`(
