@@ -1,7 +1,7 @@
 #!/usr/bin/python3
-"""On random topologies, `reach`, `expect` and `trace` must agree with real connections.   analysis.py BINARY [SCENE]
+"""On random topologies, `reach`, `expect` and `trace` must agree with real connections.   analysis.py BINARY
 
-In the environment: SELVAGE_SEED, and TOPOLOGIES (10). RELEASED is version 0.4.0, for the scene `known_faults`.
+In the environment: SELVAGE_SEED, and TOPOLOGIES (10).
 """
 import collections
 import ipaddress
@@ -22,7 +22,7 @@ Probe = collections.namedtuple("Probe", "client source destination port kind")
 HOSTS = {host_address(number, family): f"n{number}" for number in (1, 2, 3) for family in (4, 6)}
 
 
-def random_tenant(rng, vms, is_old):
+def random_tenant(rng, vms):
     shop = tenant(vms)
     sources = [list(FAR.values()), list(ROUTER.values()), subnets(1), subnets(2), "198.51.100.0/24"]
 
@@ -47,9 +47,8 @@ def random_tenant(rng, vms, is_old):
     shop["chains"] = {name: some([stateful], most=1) + [chain_rule() for _ in range(rng.randint(0, 2))] for name in ("inbound", "outbound")}
     router |= {name: name for name in some(list(shop["chains"]))}
     members = [{"address": own} for vm in some([vm for vm in vms if "address" in vm.port], 1) for own in vm.addresses.values()]
-    if not is_old:
-        members = rng.choice([members, [{"group": "web"}], [{"alias": vm.name} for vm in some(vms, 1)]])
-        shop["bridges"]["b2"]["security"] = some(["web", "plain"], most=1)
+    members = rng.choice([members, [{"group": "web"}], [{"alias": vm.name} for vm in some(vms, 1)]])
+    shop["bridges"]["b2"]["security"] = some(["web", "plain"], most=1)
     shop["pools"]["www"]["members"] = [member | rng.choice([{}, {"port": 8080}]) for member in members]
     router["publish"] = []
     for item in both(port=80) + both(port=81):
@@ -93,8 +92,8 @@ def has_service(words, probe):
 
 
 class Site:
-    def __init__(self, lan, is_old=False):
-        self.lan, self.is_old = lan, is_old
+    def __init__(self, lan):
+        self.lan = lan
         lan.build(3)
         self.vms = [VM(lan, f"m{network}{host}", f"n{host}", network, 10 + host, leased=network + host == 3) for network in (1, 2) for host in (1, 2, 3)]
         self.places = {"far": lan.far, "router": lan.router} | {vm.name: vm.place for vm in self.vms}
@@ -121,16 +120,10 @@ class Site:
         assert status == 200, body
         return body
 
-    def by_reach(self, probe, shop):
+    def by_reach(self, probe):
         """The servers that `reach` promises."""
         is_inbound = probe.destination in HOSTS
         query = {"from": probe.source if is_inbound else probe.client, "to": probe.destination}
-        if is_inbound and self.is_old:
-            # It knows no addresses of hosts.
-            del query["to"]
-            items = [item for item in shop["routers"]["gw"]["publish"] if (item["protocol"], item["port"]) == (PROTOCOLS[probe.kind], probe.port)]
-            if not items or HOSTS[probe.destination] not in items[0].get("hosts", HOSTS.values()):
-                return set()
         answer = self.get("reach", **query)
         assert not answer["gaps"], answer
         owners = {vm.name for vm in self.vms if probe.destination in vm.addresses.values()}
@@ -159,7 +152,7 @@ class Site:
             return (ask(self.places[probe.client], probe.destination, probe.port, probe.kind, source_port) or "").partition(" ")[0]
 
         servers = set()
-        for _ in range(1 if self.is_old else 10):
+        for _ in range(10):
             with ThreadPoolExecutor(12) as pool:
                 servers |= set(pool.map(once, range(12 if is_balanced else 1))) - {""}
             if servers >= expected:
@@ -168,12 +161,12 @@ class Site:
 
     def disagreements(self, seed):
         rng = random.Random(seed)
-        shop = random_tenant(rng, self.vms, self.is_old)
+        shop = random_tenant(rng, self.vms)
         self.lan.apply({"tenants": {"shop": shop}})
         probes = random_probes(rng, self.vms)
         pools = {(item["protocol"], item["port"]) for item in shop["routers"]["gw"]["publish"] if "pool" in item}
         balanced = [probe.destination in VIP.values() or probe.destination in HOSTS and (PROTOCOLS[probe.kind], probe.port) in pools for probe in probes]
-        promised = [self.by_reach(probe, shop) for probe in probes]
+        promised = [self.by_reach(probe) for probe in probes]
         with ThreadPoolExecutor(len(probes)) as pool:
             reached = list(pool.map(self.by_connection, probes, promised, balanced))
         # A trace doesn't follow the reply, which only stateless chains can drop.
@@ -182,10 +175,9 @@ class Site:
             self.counts["open" if servers else "closed"] += 1
             if servers != expected:
                 yield "reach", probe, expected, servers, shop
-            if not self.is_old:
-                end = self.by_trace(probe)
-                if servers and not is_balanced and {end} != servers or end and end not in servers and not filters_replies:
-                    yield "trace", probe, {end}, servers, shop
+            end = self.by_trace(probe)
+            if servers and not is_balanced and {end} != servers or end and end not in servers and not filters_replies:
+                yield "trace", probe, {end}, servers, shop
         yield from self.kept_expectations(shop, [(probe, servers) for probe, servers in zip(probes, reached) if probe.destination in HOSTS])
 
     def kept_expectations(self, shop, connections):
@@ -208,17 +200,4 @@ def agreement(lan):
     check(f"{count} topologies agree: {dict(site.counts)}", min(site.counts["open"], site.counts["closed"]) > 3 * count)
 
 
-def known_faults(lan):
-    lan.binary = os.environ["RELEASED"]
-    site, found = Site(lan, is_old=True), set()
-    leased = {vm.name for vm in site.vms if "address" not in vm.port}
-    for seed in range(60):
-        for claim, _, _, servers, _ in site.disagreements(seed):
-            if "cannot" in claim:
-                found.add("leased server" if servers & leased else "client's port" if claim.startswith("outside") else "client's address")
-        if len(found) == 3:
-            break
-    check(f"{seed + 1} topologies show the faults of 0.4.0: {sorted(found)}", len(found) == 3)
-
-
-main(agreement, on_request=[known_faults])
+main(agreement)

@@ -110,14 +110,12 @@ def addresses(lan):
         return [bool(reply) for reply in replies(lan.far, doors)]
 
     ban, far = {"source": list(FAR.values()), "action": "drop"}, list(FAR.values())
-    rewritten = [port == 80 or address not in (host_address(1), host_address(1, 6)) for address, port, _ in doors]
     check("a ban holds on every host", not any(with_rules([ban])) and all(replies(lan.router, doors)))
     check("and so does an allow list", all(with_rules(network=far)) and not any(replies(lan.router, doors)))
-    check("rules for the transit network allow what 0.4.0 rewrote", with_rules(network=TRANSIT) == rewritten)
+    check("rules for the transit network allow no external client", not any(with_rules(network=TRANSIT)))
     checked = subprocess.run([lan.binary, "check", f"{lan.directory}/net.yaml"], capture_output=True, text=True, check=True)
     check("check warns about them", "warning" in checked.stderr and TRANSIT[0] in checked.stderr)
-    check("they drop the same", with_rules([{"source": TRANSIT, "action": "drop"}]) == [not one for one in rewritten])
-    check("a ban wins over them", not any(with_rules([{"source": TRANSIT, "action": "accept"}, ban])) and all(replies(lan.router, doors)))
+    check("they drop none either", all(with_rules([{"source": TRANSIT, "action": "drop"}])))
 
     # The client gets the address of a group's member.
     twin = other.addresses[4]

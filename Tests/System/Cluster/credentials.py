@@ -2,9 +2,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Keys and certificates that end, with real nodes and TLS clients. Each check reports by itself.
 
-    credentials.py BINARY [OLDER BINARY...]
-
-Older binaries add the checks of their commands against new nodes, and of a cluster whose upgrade isn't finished.
+    credentials.py BINARY
 """
 import glob
 import hashlib
@@ -25,11 +23,8 @@ import threading
 import time
 
 from cluster import Cluster, Refused, wait_for
-from formats import command_format
 from hosts import isolate
 
-# The first command format that stores callers and revocations.
-CALLER_FORMAT = 5
 UPLINK = """
 tenants:
   edge:
@@ -415,30 +410,6 @@ def newer_snapshot(c):
         equal(saved.read(), whole)
 
 
-def old_command_saves(c, command):
-    """an old command saves a snapshot that this version restores; before 0.4.0, it refuses to restore it"""
-    old, file = Cluster(command, tempfile.mkdtemp(dir=c.directory), 17900), f"{c.directory}/old.snap"
-    status = c.status("n1")
-    assert f"revision {status['revision']}," in old.run("cluster", "snapshot", "save", file, "--socket", c.socket("n1"))
-    equal(json.loads(c.run("cluster", "snapshot", "inspect", file, "--json"))["nodes"], "n1, n2, n3")
-    if command_format(command) < CALLER_FORMAT:
-        fails(lambda: old.run("cluster", "snapshot", "restore", file, *old.place("r0")))
-        # With a name, it can't be kept from writing the files of an empty cluster. That must not run.
-        old.run("cluster", "snapshot", "restore", file, "--cluster", "named", *old.place("r2"))
-        node = [command, "node", "--data", old.data("r2"), "--socket", old.socket("r2"), "--datapath", "userspace"]
-        assert subprocess.run(node, capture_output=True, timeout=30, check=False).returncode != 0
-    old.binary = c.binary
-    old.run("cluster", "snapshot", "restore", file, *old.place("r1"))
-    try:
-        old.start("r1")
-        wait_for(old.leader, 20, "a leader")
-        for path in "/v1/cluster/keys", "/v1/bridges/acme/web":
-            equal(old.get("r1", path), c.get("n1", path))
-        equal(old.status("r1")["alarms"], [])
-    finally:
-        old.stop()
-
-
 # Removed nodes
 
 
@@ -494,43 +465,8 @@ def rotation_done(c):
     equal(Client(c, "n2", issue(c, "new")).status("PUT", "/v1/bridges/acme/after", {}), 201)
 
 
-def unfinished_upgrade(c, command):
-    """before the upgrade is finished, a removal raises the alarm, and a revocation waits; the old version still starts"""
-    old = Cluster(command, tempfile.mkdtemp(dir=c.directory), 17950)
-
-    def restart(binary):
-        old.stop()
-        old.binary = binary
-        old.start("n1")
-        wait_for(old.leader, 20, "a leader")
-
-    try:
-        old.found("n1")
-        founded = time.time()
-        wait_for(lambda: old.get("n1", "/readyz")[0] == 200, 20, "a ready node")
-        early = issue(old, "early")
-        old.run("cluster", "join", old.ask("n1", "cluster", "token", "--role", "learner"), *old.place("n2"))
-        restart(c.binary)
-        make_key(old, "meanwhile")
-        issue(old, "meanwhile")
-        wait_for(lambda: time.time() > founded + 7, 10, "an age at which a cluster can't be one that was just recovered")
-        assert "if it was ever a voter" in old.ask("n1", "cluster", "remove", "n2")
-        wait_for(lambda: alarms(old, "n1", "may be known"), AT_ONCE, "an alarm")
-        assert "cluster upgrade" in fails(lambda: revoke(old, f"{early}.crt")).text
-        restart(command)
-        assert "meanwhile" in old.ask("n1", "cluster", "keys")
-        restart(c.binary)
-        wait_for(lambda: old.ask("n1", "cluster", "upgrade"), 20, "the upgrade")
-        client = Client(old, "n1", early)
-        equal(client.status(), 200)
-        revoke(old, f"{early}.crt")
-        equal(client.status(), 401)
-    finally:
-        old.stop()
-
-
 isolate()
-BINARY, *OLDER = map(os.path.abspath, sys.argv[1:])
+BINARY = os.path.abspath(sys.argv[1])
 cluster = Cluster(BINARY, tempfile.mkdtemp(prefix="selvage-credentials."))
 try:
     cluster.found("n1")
@@ -541,10 +477,6 @@ try:
                 wrong_revocations, expired, key_watches, watch_command, held_body, lagging_node, tenant_status,
                 changes_logged, refusals_logged, text_stays_text, bounded, newer_snapshot):
         run(one, cluster)
-    for older in OLDER:
-        run(old_command_saves, cluster, older)
-        if command_format(older) < CALLER_FORMAT:
-            run(unfinished_upgrade, cluster, older)
     for one in learner_removed, voter_removed, revocation_lasts, authority_ended, rotation_done:
         run(one, cluster)
 finally:

@@ -1,7 +1,7 @@
 #!/usr/bin/python3
 """What `selvage doctor` finds on hosts with real nodes, and before they have any.   doctor.py BINARY [CASE...]
 
-DATAPATH=kernel chooses the engine. OLD=BINARY adds a node of a release without doctor.
+DATAPATH=kernel chooses the engine.
 """
 import contextlib
 import json
@@ -255,17 +255,6 @@ def stopped_node():
     content("all is well when it runs again", "n3")
 
 
-def older_node():
-    new, c.binary = c.binary, os.environ["OLD"]
-    try:
-        c.join("old", "n1")
-    finally:
-        c.binary = new
-    result = content("a node of a release is no problem")
-    check("and is named as not checked", [each["thing"] for each in result["findings"] if each["severity"] == "unchecked"] == ["node old"])
-    check("also by a new command on its host", any("lacks selvage doctor" in each["reason"] for each in doctor("old")["findings"]))
-
-
 def hanging_node():
     c.processes["n3"].send_signal(signal.SIGSTOP)
     expect("a node that hangs", "n1", lambda result: any("doesn't respond to n1, n2" in each for each in measured(result)))
@@ -291,16 +280,7 @@ def main():
     for host in "n1", "n2", "n3":
         c.place(host)
     if set(cases) - set(WITHOUT_NODES):
-        if old := os.environ.get("OLD"):
-            # A cluster that a release has founded still admits nodes of that release.
-            new, c.binary = c.binary, old
-            c.found("n1")
-            c.kill("n1")
-            c.binary = new
-            c.start("n1")
-            cases.append(older_node)
-        else:
-            begin("n1")
+        begin("n1")
         begin("n2", "n1")
         begin("n3", "n1")
     for case in cases:

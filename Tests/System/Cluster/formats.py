@@ -6,16 +6,11 @@ import tempfile
 
 from cluster import Cluster, wait_for
 
-# Release 0.2.0 doesn't report its format.
-EARLY_FORMATS = {"0.2.0": 2}
-
 
 @functools.cache
 def command_format(binary):
     with tempfile.TemporaryDirectory(prefix="selvage-format-") as directory:
         cluster = Cluster(binary, directory, first_port=17990)
-        if known := EARLY_FORMATS.get(cluster.run("--version")):
-            return known
         try:
             cluster.found("n1")
             reply = wait_for(lambda: cluster.ask("n1", "cluster", "upgrade", "--yes", "--json"), 60, "a leader")

@@ -259,13 +259,13 @@ def probes(lan):
 
 def upgrade(lan):
     new, lan.binary = lan.binary, os.environ["RELEASED"]
-    host, _ = start(lan)
+    start(lan)
     clients = conversation(lan)
     lan.processes["n1"].terminate()
     lan.processes["n1"].wait()
     lan.binary = new
-    lan.start("n1", wait=False)
-    wait_until(lambda: all(map(say, clients)) and "fwmark 0x5e000001 " not in sh(host, "ip rule; ip -6 rule"), "the new rules", 30)
+    lan.start("n1")
+    wait_until(lambda: lan.get("n1", "/readyz")[0] == 200, "the new node", 30)
     check("connections survive the upgrade", works(lan) and all(map(say, clients)) and wait_until(lambda: lan.ask("n1", "status", "--strict"), "no alarm", 20))
     network(lan, "eth1", "vmbr1")
     check("and bridges are closed", not any(ask(lan.router, own, 80) for own in NEIGHBOR.values()))

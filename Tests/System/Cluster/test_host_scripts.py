@@ -1,7 +1,7 @@
 """Selvage on hosts with other programs, changing addresses and newer routing daemons."""
 
 from harness.scripts import Script, case, released_binary, scripts
-from harness.settings import SEED, SYSTEM
+from harness.settings import RELEASES, SEED, SYSTEM
 from pytest import mark, param
 
 pytestmark = [mark.hosts]
@@ -20,7 +20,7 @@ SEARCH = Script("Cluster/host_search.py")
     *(case("Cluster/vips.py", scene, name=f"vips-{scene}", marks=[mark.long]) for scene in ("inside", "published", "objects", "learner", "bgp")),
     case("Cluster/adoption.py"),
     case("Cluster/adoption.py", "without_quorum", name="adoption-without-quorum", marks=[mark.long]),
-    case("Cluster/adoption.py", "search", "many", name="adoption-at-scale", ROUNDS=200, marks=[mark.long, mark.heavy]),
+    case("Cluster/adoption.py", "search", "many", name="adoption-at-scale", ROUNDS=200, marks=[mark.seeded, mark.long, mark.heavy]),
     *(case("Cluster/moves.py", scene, name=scene, marks=[mark.long])
       for scene in ("encrypted_lease", "ipv6_prefix", "reboot", "own_tunnel_address", "clone")),
 )
@@ -28,6 +28,7 @@ def test_scenes(script):
     script.run()
 
 
+@mark.seeded
 @mark.needs("root", "systemd-nspawn", "mmdebstrap")
 @mark.parametrize("number", [param(number, marks=[mark.long] * (number > 0)) for number in range(100)])
 def test_generated_host(number):
@@ -37,7 +38,7 @@ def test_generated_host(number):
 @mark.long
 @mark.needs("namespaces")
 def test_upgrade_keeps_connections():
-    Script("Cluster/neighbors.py", "upgrade").run(RELEASED=released_binary("0.4.0"))
+    Script("Cluster/neighbors.py", "upgrade").run(RELEASED=released_binary(RELEASES[0]))
 
 
 @mark.long

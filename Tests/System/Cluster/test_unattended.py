@@ -7,8 +7,6 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from harness.cli import selvage
-from harness.scripts import released_binary
-from harness.settings import RELEASES
 from harness.waiting import wait_until
 from pytest import mark
 
@@ -140,26 +138,3 @@ def test_a_failed_snapshot_raises_an_alarm_until_one_succeeds(cluster, work):
     wait_until(has_alarm, "the alarm")
     (work / "n1/snapshots").unlink()
     wait_until(lambda: not has_alarm(), "the end of the alarm")
-
-
-@mark.long
-@mark.parametrize("version", RELEASES[RELEASES.index("0.4.0"):])
-def test_with_a_release_that_lacks_reusable_tokens(cluster, work, version):
-    cluster.use_binary(released_binary(version))
-    cluster.up()
-    cluster.use_binary()
-    reusable = ["cluster", "token", "--uses", "2", "--socket", cluster.socket("n1")]
-    assert "uses" in selvage(cluster, *reusable, status=1)
-    selvage(cluster, "remote", "add", "old", cluster.ask("n1", "cluster", "keys", "create", "laptop", "--token"))
-    cluster.join("n2", "n1", "--role", "learner")
-    cluster.kill("n1")
-    cluster.start("n1")
-    cluster.wait_until_ready("n1")
-    assert "upgrade" in selvage(cluster, *reusable, status=1)
-    wait_until(lambda: cluster.ask("n1", "cluster", "upgrade"), "the upgrade")
-    token = selvage(cluster, *reusable)
-    join(cluster, token, "n3")
-    cluster.use_binary(released_binary(version))
-    assert "n3" in cluster.ask("n1", "cluster", "token", "--list")
-    assert "version 0.5" in selvage(cluster, "cluster", "join", token, *cluster.place("n4"), status=1)
-    cluster.ask("n1", "cluster", "snapshot", "save", work / "backup.snap")

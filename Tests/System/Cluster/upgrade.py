@@ -1,11 +1,11 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""Three hosts that are upgraded one after the other while they are written to and a connection and pings go through them.
+"""Three hosts that are upgraded one after the other while they are written to and connections and pings go through them.
 
     upgrade.py BINARY [OLDER BINARY]       in the environment: TUNNEL (vxlan), DATAPATH (userspace)
 
-With an older binary, one host also goes back to it before the upgrade is finished, and the upgrade can't be finished before all
-hosts are new; afterwards its command still works. Without one, each node is restarted as it is. What was acknowledged is there,
+With an older binary, all hosts also go back to it and are upgraded again. A newer format can't be enabled before all hosts are
+new, and the older command still works afterwards. Without one, each node is restarted as it is. What was acknowledged is there,
 once, whatever ran where. No ping is lost, except with the userspace engine while the node at one of its ends restarts.
 """
 import os
@@ -78,9 +78,6 @@ def restart(c, name, binary):
     if name != "n3":
         c.processes[name].terminate()
         c.processes[name].wait(20)
-        # Release 0.2.0 crashes at times while it stops. The upgrade must work after that, too.
-        if os.path.abspath(sys.argv[1]) not in c.processes[name].args:
-            c.processes[name].returncode = 0
     c.kill(name)
     c.binary = binary
     c.start(name, wait=False)
@@ -112,27 +109,30 @@ def refused(c, node, word):
     raise AssertionError(f"the upgrade was finished in spite of {word}")
 
 
-def upgrade(c, writer, machine, new, old, changes_format):
+def roll(c, writer, machine, binary, changes_format=False):
+    """Replaces the nodes one after the other, with leaders of both versions."""
+    version = subprocess.run([binary, "--version"], capture_output=True, text=True, check=True).stdout.strip()
     for name in NODES:
-        restart(c, name, new)
-        writer.goes_on(f"with {name} new")
-        if name == "n2" and old != new:
-            wait_for(lambda: sum(n["version"] == c.version for n in c.status("n1")["nodes"]) == 2, 20, "n2 tells its version")
-            if changes_format:
-                refused(c, "n1", "n3 runs")
-            else:
-                assert not c.status("n1").get("upgrade"), "an upgrade is pending, although both versions have one format"
-            # n1 has a machine, so its node leaves a stand-in that the older one doesn't know.
-            restart(c, "n1", old)
-            writer.goes_on("with n1 as it was")
+        restart(c, name, binary)
+        writer.goes_on(f"with {name} as {version}")
+        wait_for(lambda: {n["name"]: n["version"] for n in c.status("n1")["nodes"]}[name] == version, 20, f"{name} tells its version")
+        if name == "n1":
+            # n1 has a machine, so the node before left a stand-in.
             answers = machine.run("ping", "-c", "3", "-i", "0.2", "-w", "5", "10.0.1.13")
-            assert "DUP" not in answers, "the stand-in forwards beside the older node"
-            restart(c, "n1", new)
+            assert "DUP" not in answers, "the stand-in forwards beside the node"
+        if name == "n2" and changes_format:
+            refused(c, "n1", "n3 runs")
         if name != NODES[-1]:
-            # With both kinds of leaders.
             c.ask(name, "cluster", "transfer", name)
             writer.goes_on(f"with {name} as leader")
-    wait_for(lambda: len({n["version"] for n in c.status("n1")["nodes"]}) == 1, 20, "all nodes tell their version")
+
+
+def upgrade(c, writer, machine, new, old, changes_format):
+    roll(c, writer, machine, new, changes_format)
+    assert bool(c.status("n1").get("upgrade")) == changes_format, "an upgrade must be pending exactly if it brings a newer format"
+    if old != new:
+        roll(c, writer, machine, old)
+        roll(c, writer, machine, new)
     # n2 leads, and n1 has had no reason to connect to the new n3.
     begin("the upgrade is finished")
     c.ask("n1", "cluster", "upgrade", "--yes")
@@ -144,7 +144,7 @@ def main(new, old):
     changes_format = command_format(old) < command_format(new)
     with tempfile.TemporaryDirectory(prefix="selvage-upgrade-") as directory:
         c = Hosts(old, directory, DATAPATH)
-        talker = server = None
+        echoes = []
         try:
             c.found("n1")
             for name in NODES[1:]:
@@ -165,15 +165,16 @@ def main(new, old):
                         machine.run(*f"ip neighbor replace 10.0.1.1{other} lladdr 52:54:00:00:00:0{other} dev eth0".split())
                 pings[f"n{first}", f"n{second}"] = Pings(machine, f"10.0.1.1{second}", f"{directory}/pings-{first}-{second}")
             begin("all nodes are old")
-            server = subprocess.Popen(two.command(sys.executable, ECHO, "serve"), stdout=subprocess.PIPE, text=True)
-            assert server.stdout.readline() == "ready\n"
-            talker = subprocess.Popen(one.command(sys.executable, ECHO, "talk", "10.0.1.13", "3600"), stdout=subprocess.PIPE, text=True)
-            assert talker.stdout.readline() == "connected\n", "the machines don't reach each other"
-            c.version = subprocess.run([new, "--version"], capture_output=True, text=True).stdout.strip()
+            # The replies to the guarded machine pass its security group only while the connection is tracked.
+            for client, server, address in (one, two, "10.0.1.13"), (guarded, one, "10.0.1.11"):
+                echoes.append(subprocess.Popen(server.command(sys.executable, ECHO, "serve"), stdout=subprocess.PIPE, text=True))
+                assert echoes[-1].stdout.readline() == "ready\n"
+                echoes.append(subprocess.Popen(client.command(sys.executable, ECHO, "talk", address, "3600"), stdout=subprocess.PIPE, text=True))
+                assert echoes[-1].stdout.readline() == "connected\n", "the machines don't reach each other"
             writer = Writer(c)
             upgrade(c, writer, one, new, old, changes_format)
             writer.end()
-            assert talker.poll() is None and server.poll() is None, "the connection ended"
+            assert all(process.poll() is None for process in echoes), "a connection ended"
             one.run("ping", "-c", "3", "-i", "0.2", "-W", "2", "10.0.1.13")
             for name in NODES:
                 wait_for(lambda: c.get(name, "/readyz")[0] == 200, 20, f"{name} has all")
@@ -188,13 +189,13 @@ def main(new, old):
                 use_old_command(old, new, directory, "n1")
             sent, lost = map(sum, zip(*(stream.finish() for stream in pings.values())))
             print(f"{DATAPATH} engine, {TUNNEL}: of {sent} pings {lost} were lost while their own hosts' nodes restarted, and no others")
-            print(f"{len(writer.written)} acknowledged writes, {len(writer.unsure)} unsure, and one connection while all nodes were "
-                  f"replaced{' and one went back' if old != new else ''}: nothing lost")
+            print(f"{len(writer.written)} acknowledged writes, {len(writer.unsure)} unsure, and two connections while all nodes were "
+                  f"replaced{', went back and were replaced again' if old != new else ''}: nothing lost")
             print("1 passed, 0 failed")
         finally:
             for stream in pings.values():
                 stream.end()
-            for process in filter(None, (talker, server)):
+            for process in echoes:
                 process.kill()
                 process.wait()
             c.stop()

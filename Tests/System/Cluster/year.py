@@ -44,9 +44,6 @@ def rack(name, number, binary):
         on(name, "make install -f -", subprocess.check_output(["git", "show", f"{RELEASE}:Makefile"], cwd=ROOT, text=True))
     else:
         on(name, "make install")
-    if servers[name].run("selvage --version") == "0.2.0":
-        # Version 0.2.0 doesn't notify.
-        servers[name].run("sed -i /^Type=/d /usr/lib/systemd/system/selvage.service")
 
 
 def start(name):

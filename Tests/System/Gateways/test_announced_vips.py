@@ -12,6 +12,7 @@ from cluster import SLOWNESS
 from harness.lan import FAR, ROUTER, answers, ask, host_address, sh, socket_at
 from harness.scripts import released_binary
 from harness.server_pool import PORT, ServerPool, exchange
+from harness.settings import RELEASES
 from harness.shop import TCP, UDP, address, both, upcalls
 from harness.stalls import total_loss
 from harness.waiting import wait_until
@@ -241,7 +242,7 @@ def test_bgp_sessions_survive_a_restart_but_not_a_stop(lan):
 
 @mark.long
 def test_connections_survive_an_upgrade(lan):
-    new, lan.binary = lan.binary, str(released_binary("0.5.0"))
+    new, lan.binary = lan.binary, str(released_binary(RELEASES[0]))
     site = Site(lan, ROUTED)
     site.shop["routers"]["gw"]["publish"] += both(port=PORT, pool="www")
     site.publish("n1", "n2")
@@ -254,8 +255,6 @@ def test_connections_survive_an_upgrade(lan):
         site.await_service()
         exchange(connections)
     wait_until(lambda: lan.ask("n1", "cluster", "upgrade"), "the upgrade", 30 * SLOWNESS)
-    for host in lan.hosts[:2]:
-        wait_until(lambda host=host: "routed_vips" in sh(host, "nft list ruleset"), "the new rules", 30 * SLOWNESS)
     exchange(connections)
     later = site.open_all_kinds()
     site.await_replication(later)

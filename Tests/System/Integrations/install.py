@@ -1,7 +1,7 @@
 #!/usr/bin/python3
 """The static binary on Debian 13: name lookups, `selvage install` beside packages, and the rpm.   install.py BINARY
 
-STATIC and RELEASED name the static binary and that of 0.4.0.
+STATIC and RELEASED name the static binary and that of the last release.
 """
 import os
 
@@ -41,12 +41,12 @@ def node_pid():
 
 CLEAN = traces()
 refused("install needs root", "sudo", 1, lambda: host.run("setpriv --reuid=nobody /opt/static install"))
-host.run("make -f - --assume-old=build install BIN=/opt/released", output("git", "show", "ec68197:Makefile", cwd=servers.ROOT))
+host.run("/opt/released install --files-only --prefix /usr/local")
 host.run("selvage cluster init --name n1 --address 192.0.2.1; systemctl daemon-reload; systemctl enable --now selvage")
 wait_for(lambda: host.run("selvage apply - --wait", "tenants: { t: { bridges: { lan: { subnet: 10.0.1.0/24 } } } }"), 60, "a network")
 host.run("selvage attach t/lan; /opt/static install")
 pid = node_pid()
-check("install upgrades the `make install` of 0.4.0, and restarts the node", not host.run(f"cmp /proc/{pid}/exe /opt/static"))
+check("install upgrades the last release, and restarts the node", not host.run(f"cmp /proc/{pid}/exe /opt/static"))
 check("a second install changes nothing", "already installed" in host.run("selvage install") and node_pid() == pid)
 host.run("rm /usr/local/bin/selvage; /opt/static install --files-only")
 check("a repeated install makes up for a missed restart", "restarted" in host.run("selvage install") and node_pid() != pid)

@@ -32,6 +32,5 @@ def test_with(script):
 
 @mark.integrations
 @mark.long
-@mark.parametrize("version", RELEASES)
-def test_package_upgrade(version):
-    Script("Integrations/together.py").run(released_binary(version))
+def test_package_upgrade():
+    Script("Integrations/together.py").run(released_binary(RELEASES[0]))

@@ -19,11 +19,8 @@ SLOW_CLOCK = '<q:commandline xmlns:q="http://libvirt.org/schemas/domain/qemu/1.0
 
 def package_release(old, work):
     release = dict(line.split()[:2] for line in servers.page("RELEASES").splitlines() if line[:1].isdigit())[output(old, "--version")]
-    with open(f"{work}/unit", "w") as unit:
-        print(output("sh", "-c", f"git show {release}:$(git ls-tree -r --name-only {release} | grep selvage.service.in)", cwd=servers.ROOT), file=unit)
-    # The scripts of 0.4.0 can package a binary that has no `install` command.
-    output("sh", "-c", f"git archive --prefix=tree/ ec68197 | tar -xC {work}", cwd=servers.ROOT)
-    output(f"{work}/tree/Packaging/deb", old, f"{work}/old", env={**os.environ, "UNIT": unit.name})
+    output("sh", "-c", f"git archive --prefix=tree/ {release} | tar -xC {work}", cwd=servers.ROOT)
+    output(f"{work}/tree/Packaging/deb", old, f"{work}/old")
 
 
 def start_guests(work):

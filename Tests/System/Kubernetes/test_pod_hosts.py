@@ -254,7 +254,6 @@ def test_a_second_interface_by_macvlan(k):
 @mark.long
 @mark.parametrize("k", [{"dedicatedHosts": False}], indirect=True)
 def test_open_connections_survive_when_hosts_become_dedicated(k):
-    """The chart makes this change when an upgrade from 0.5.0 is finished."""
     a, b, remote = k.pod("a", **HOST_PORT), k.pod("b"), k.pod("remote", node="n2")
     n1, n2 = k.nodes
     for server in n1, n2, INTERNET:

@@ -32,7 +32,7 @@ def test_short(script):
     case(RUN, "peer", *CONTRACTS, name="peer"),
     case(RUN, "helm", *CONTRACTS, "--control-planes=3", name="helm"),
     case(RUN, "helm", *CONTRACTS, "--control-planes=3", "--set=encrypt=true", name="encrypted"),
-    case(RUN, "helm", "test_random_policies.py", name="random_policies"),
+    case(RUN, "helm", "test_random_policies.py", name="random_policies", marks=[mark.seeded]),
     case(RUN, "helm", *EGRESS, name="egress"),
     case(RUN, "tenant", *EGRESS, name="tenant_egress"),
     case(RUN, "helm", "test_lifecycle.py", "--control-planes=3", name="lifecycle"),
@@ -55,11 +55,6 @@ def test_kubeadm(script):
 @mark.long
 def test_upgrade_from_the_latest_release():
     Script(RUN, "release", "test_from_release.py").run("--released", released_binary(RELEASES[0]))
-
-
-@mark.long
-def test_upgrade_from_before_dedicated_hosts():
-    Script(RUN, "release", "test_from_release.py").run("--released", released_binary("0.5.0"))
 
 
 def is_as_good(ours, reference):

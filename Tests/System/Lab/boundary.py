@@ -1,7 +1,6 @@
 """The boundary of a host: closed interfaces, sources of tunnel packets, and interfaces that the host needs.    boundary.py BINARY
 
-h1 and h2 have a second card in a second zone. h3 is behind NAT. FROM names an older binary that founds the cluster and locks h3
-out; the nodes are then upgraded one by one.
+h1 and h2 have a second card in a second zone. h3 is behind NAT.
 """
 import itertools
 import os
@@ -26,7 +25,6 @@ from hosts import (
     wrapped,
 )
 
-OLD = os.environ.get("FROM")
 HOSTS = ["h1", "h2", "h3"]
 failures = []
 serials = itertools.count()
@@ -119,21 +117,6 @@ def restart(host, how=signal.SIGTERM):
     hosts.stop(host, how)
     hosts.start(host)
     hosts.require(30, f"{host} has a leader", lambda: selvage("get hosts", host, must=False).returncode == 0)
-
-
-def upgrade():
-    for host in HOSTS:
-        # The userspace engine loses packets whenever a node takes over from a stand-in.
-        is_whole = without_loss("far", "10.0.1.12", lambda host=host: restart(host))
-        check(f"the host behind NAT is reached after {host}'s upgrade", is_whole or hosts.ENGINE == "userspace" and pings("far", "10.0.1.12"))
-    hosts.stop("h3")
-    hosts.start("h3", binary=OLD)
-    hosts.require(30, "h3 has a leader", lambda: selvage("get hosts", "h3", must=False).returncode == 0)
-    check("apply --wait fails when it locks an old node out", apply(cable("h3", "eth0"), "--wait --wait-seconds 3", must=False).returncode == 1)
-    check("that host is locked out", not pings("stranger", "192.0.2.3"))
-    restart("h3")
-    check("and comes back with this version", comes_true(lambda: pings("stranger", "192.0.2.3"), 10))
-    selvage("delete bridge home/lan --cascade --wait")
 
 
 def tunnel_sources():
@@ -267,7 +250,7 @@ run("h2", "echo 1 >/proc/sys/net/ipv4/conf/eth3/arp_ignore")
 run("near", f"ip route add default via 10.0.1.1; ip neighbor add 10.0.1.13 lladdr {mac(13)} dev eth0")
 run("far", f"ip neighbor add 10.0.1.12 lladdr {mac(12)} dev eth0")
 hide_h3()
-hosts.found(HOSTS, OLD or hosts.BINARY)
+hosts.found(HOSTS)
 apply({
     "tunnel": "vxlan",
     "zones": {"second": {"tunnel": "vxlan"}},
@@ -285,7 +268,7 @@ tunnel = "vxlan"
 key = hosts.tunnel_key("beta/web/victim")
 victim = hosts.packet_socket("victim")
 stack = hosts.stack_of("h1")
-for part in [upgrade] * bool(OLD) + [tunnel_sources, closed_interfaces, shared_card, vital_interfaces, removed_host, refusals, dismantle]:
+for part in tunnel_sources, closed_interfaces, shared_card, vital_interfaces, removed_host, refusals, dismantle:
     part()
     hosts.require_nodes_alive()
 sys.exit(1 if failures else 0)

@@ -112,10 +112,10 @@ def build(hosts):
         add_card(name, "eth0", f"192.0.2.{number}/24")
 
 
-def start(host, engine=ENGINE, binary=BINARY):
+def start(host, engine=ENGINE):
     files = f"{work.name}/{host}"
     with inside(host), open(f"{files}.log", "a") as log:
-        nodes[host] = subprocess.Popen([binary, "node", "--data", files, "--socket", f"{files}.sock", "--datapath", engine],
+        nodes[host] = subprocess.Popen([BINARY, "node", "--data", files, "--socket", f"{files}.sock", "--datapath", engine],
                                        stdout=log, stderr=log)
     require(60, f"{host} answers", lambda: selvage("topology", host, must=False).returncode == 0)
 
@@ -126,13 +126,13 @@ def stop(host, how=signal.SIGTERM):
         sys.exit(f"FAILED: the node of {host} ended with {status}")
 
 
-def found(hosts, binary=BINARY):
+def found(hosts):
     """h1 is the only voter, so that changes go on whatever happens to the others."""
     for host in hosts:
         token = "" if host == "h1" else selvage("cluster token --role learner").stdout.split()[0]
         verb = f"join {token}" if token else "init"
-        run(host, f"{shlex.quote(binary)} cluster {verb} --name {host} --address 192.0.2.{host[1]} --data {work.name}/{host}")
-        start(host, binary=binary)
+        run(host, f"{shlex.quote(BINARY)} cluster {verb} --name {host} --address 192.0.2.{host[1]} --data {work.name}/{host}")
+        start(host)
     for host in hosts:
         require(30, f"{host} follows", lambda host=host: selvage("get hosts", host, must=False).returncode == 0)
 

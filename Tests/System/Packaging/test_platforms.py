@@ -9,7 +9,7 @@ from pathlib import Path
 from harness import crashes
 from harness.processes import run
 from harness.scripts import Script, case, released_binary, scripts
-from harness.settings import BINARY, BUILD, EXAMPLES, ROOT
+from harness.settings import BINARY, BUILD, EXAMPLES, RELEASES, ROOT
 from pytest import fixture, mark, param
 
 pytestmark = [mark.platforms, mark.needs("root", "swiftc")]
@@ -98,7 +98,7 @@ def test_release_files_resolve_a_crash(static, cluster, work):
 @mark.alone
 @scripts(*(case(f"Integrations/{name}.py") for name in ("install", "image", "copied_file")))
 def test_on_debian_13(static, script):
-    script.run(STATIC=static, RELEASED=released_binary("0.4.0"))
+    script.run(STATIC=static, RELEASED=released_binary(RELEASES[0]))
 
 
 @mark.long

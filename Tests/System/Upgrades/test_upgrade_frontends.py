@@ -1,12 +1,13 @@
-"""Open connections at every kind of frontend survive a rolling upgrade from 0.5.0, and `cluster upgrade`."""
+"""Open connections at every kind of frontend survive a rolling upgrade from the last release, its rollback, and `cluster upgrade`."""
 
 from collections import defaultdict
 from itertools import product
 
 from cluster import SLOWNESS
-from harness.lan import answers, host_address, sh
+from harness.lan import answers, host_address
 from harness.scripts import released_binary
 from harness.server_pool import FAMILIES, PORT, ServerPool, exchange
+from harness.settings import RELEASES
 from harness.shop import PROTOCOLS, VIP, VM, both, subnets
 from harness.waiting import wait_until
 from pytest import mark
@@ -89,25 +90,19 @@ class Frontends(ServerPool):
 
 def test_connections_survive_at_every_frontend(lan):
     """No connection is exempt: a restart is too short to move the LAN VIP to another host."""
-    new, lan.binary = lan.binary, released_binary("0.5.0")
+    new, old = lan.binary, released_binary(RELEASES[0])
+    lan.binary = old
     site = Frontends(lan)
     site.await_service()
-    site.open_more("on 0.5.0")
-    lan.binary = new
-    for host in "n1", "n2", "n3":
-        lan.restart(host)
-        site.await_service()
-        site.check(f"after the restart of {host}")
-        site.open_more(f"after the restart of {host}")
+    site.open_more("before the upgrade")
+    for step, binary in ("upgrade", new), ("rollback", old), ("second upgrade", new):
+        lan.binary = binary
+        for host in "n1", "n2", "n3":
+            lan.restart(host)
+            site.await_service()
+            site.check(f"after the {step} of {host}")
+            site.open_more(f"after the {step} of {host}")
 
     wait_until(lambda: lan.ask("n1", "cluster", "upgrade"), "the upgrade", 30 * SLOWNESS)
-    for host in lan.hosts:
-        wait_until(lambda host=host: "routed_vips" in sh(host, "nft list ruleset"), "the new rules", 30 * SLOWNESS)
-    site.check("after `cluster upgrade`")
     site.open_more("after `cluster upgrade`")
-    site.check("by new connections")
-    # Cached flows could hide state that the upgrade has lost.
-    for host in "n1", "n2", "n3":
-        lan.restart(host)
-        site.await_service()
-        site.check(f"after the second restart of {host}")
+    site.check("after `cluster upgrade`")

@@ -1,10 +1,11 @@
-"""Connections through router SNAT survive a rolling upgrade from 0.6.0, which has loans but no lent blocks."""
+"""Connections through router SNAT survive a rolling upgrade from the last release, and its rollback."""
 
 from itertools import count, product
 
 from cluster import SLOWNESS
 from harness.scripts import released_binary
 from harness.server_pool import FAMILIES, exchange
+from harness.settings import RELEASES
 from harness.shop import PROTOCOLS, TCP, UDP
 from harness.uplink_site import SNAT, UPLINKS, UplinkSite
 from harness.waiting import wait_until
@@ -14,8 +15,9 @@ pytestmark = [mark.upgrade, mark.long, mark.alone]
 
 
 @mark.parametrize("order", [("n1", "n2", "n3"), ("n3", "n2", "n1")], ids=["edges-first", "client-first"])
-def test_connections_on_loans_survive(lan, order):
-    new, lan.binary = lan.binary, released_binary("0.6.0")
+def test_connections_on_lent_ports_survive(lan, order):
+    new, old = lan.binary, released_binary(RELEASES[0])
+    lan.binary = old
     site = UplinkSite(lan, exits=(1, 3))
     site.enter_by(*UPLINKS)
     connections = [one for family in FAMILIES for one in site.open_with_lent_ports(family)]
@@ -26,7 +28,7 @@ def test_connections_on_loans_survive(lan, order):
     def open_more_and_check():
         for host in lan.processes:
             wait_until(lambda host=host: lan.get(host, "/readyz")[0] == 200, f"readiness of {host}", 30 * SLOWNESS)
-        # A restarted node first has to lease ports for rows. TCP waits for that, if no loan has its source port.
+        # A restarted node first has to lease ports for rows. TCP waits for that, unless a lent block serves it.
         connections.extend(site.connect_out(family, TCP, SNAT, source_port=next(unlent_ports)) for family in FAMILIES)
         connections.extend(site.connect_by_snat(*kind) for kind in product(FAMILIES, PROTOCOLS) for _ in range(5))
         for connection in connections:
@@ -34,10 +36,11 @@ def test_connections_on_loans_survive(lan, order):
         exchange(connections)
 
     open_more_and_check()
-    lan.binary = new
-    for host in order:
-        lan.restart(host)
-        open_more_and_check()
+    for binary in new, old, new:
+        lan.binary = binary
+        for host in order:
+            lan.restart(host)
+            open_more_and_check()
     wait_until(lambda: lan.ask("n1", "cluster", "upgrade"), "the upgrade", 30 * SLOWNESS)
     # The earlier UDP sessions must keep their ports when the workload gets blocks.
     connections += [one for family in FAMILIES for protocol in (TCP, UDP) for one in site.open_with_lent_ports(family, protocol)]

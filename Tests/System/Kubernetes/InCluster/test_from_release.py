@@ -1,4 +1,4 @@
-"""`helm upgrade` from a release."""
+"""`helm upgrade` from the last release."""
 import shutil
 
 from balancers import assigned, balancer
@@ -6,7 +6,7 @@ from chart import helm, undisturbed
 from networks import BALANCER_RANGES, CHART
 from probes import ask, expect, probes
 from pytest import mark
-from testbed import run, until
+from testbed import until
 from workloads import INTERNET, both_protocols
 
 
@@ -23,18 +23,15 @@ def test_upgrade_breaks_no_connection(k):
     for server in INTERNET, n1, n2:
         k.servers.add(server, 80)
     agent = k.pod("n2", container={"ports": both_protocols(containerPort=80, hostPort=8080)})
-    service, front = balancer(k, [d])
+    service, _ = balancer(k, [d])
     k.api.patch("services", service.name, {"metadata": {"annotations": {"metallb.io/loadBalancerIPs": "192.0.2.109"}}})
-    # 0.5.0 ignores the annotation, and the upgrade must not move the address then.
-    is_pinned = run("selvage", "--version") != "0.5.0"
-    if is_pinned:
-        until(lambda: assigned(k, service).addresses.get(4) == "192.0.2.109", "the pinned address")
-        front = assigned(k, service)
+    until(lambda: assigned(k, service).addresses.get(4) == "192.0.2.109", "the pinned address")
+    front = assigned(k, service)
     _, ranged = balancer(k, [d], loadBalancerSourceRanges=["198.19.0.0/16", "fdc0:5e1f:a9e0:1::/112"])
     zonal = k.service([b, d], trafficDistribution="PreferSameZone")
     batch = (probes([a, b, n2, INTERNET], [n2], 8080, [agent]) + probes([a, b, n2, INTERNET], [n2], service.node_port, [d])
              + probes([b, n2, INTERNET], [front], 8000, [d]) + probes([n2], [ranged], 8000, [d])
-             + probes([b], [n1], 80, [n1]) + probes([b], [n2], 80, [n2]) + probes([a], [zonal], 8000, [b, d]))
+             + probes([b], [n1], 80, [n1]) + probes([b], [n2], 80, [n2]) + probes([a], [zonal], 8000, [b]))
     expect("all paths work", batch)
     connections = {probe: k.enter_context(probe.client.connect(probe.address, probe.port, seconds=5)) for probe in batch if probe.protocol == "TCP"}
 
@@ -47,10 +44,9 @@ def test_upgrade_breaks_no_connection(k):
         values()
         assert broken() == []
         values("finishUpgradeAfter=1s")
-        expect("once it is finished, a pod keeps its address at its node", probes([b], [n2], 80, [n2], keeps_address=True))
-        expect("and zone hints take effect", probes([a], [zonal], 8000, [b]), times=8)
+        expect("a pod still keeps its address at its node", probes([b], [n2], 80, [n2], keeps_address=True))
+        expect("and zone hints still apply", probes([a], [zonal], 8000, [b]), times=8)
     assert broken() == []
     expect("new connections work", batch)
     assert assigned(k, service) == front
-    assert is_pinned or "it keeps its address" in k.warning(service.name)
     until(lambda: not any(k.testbed.selvage.status(node.name)["alarms"] for node in k.nodes()), "the end of all alarms")
