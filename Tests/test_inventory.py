@@ -33,7 +33,7 @@ SUPPORT = {
                       "world.py",
 }
 # These measure or write something, and assert nothing.
-TOOLS = {"Bench": "*.py", "Compatibility/Fixtures": "write.py", "System/Console": "scale.py screenshots.py"}
+TOOLS = {"Bench": "*.py", "Compatibility/Fixtures": "write.py write_voters.py", "System/Console": "scale.py screenshots.py"}
 # CI collects no test of these modules.
 WITHOUT_CASE_IN_CI = {
     "Fuzz/test_fuzz.py": "needs a second build",

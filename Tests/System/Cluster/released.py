@@ -167,6 +167,7 @@ def open_release(binary, release):
         try:
             c.run("cluster", "snapshot", "restore", str(release / "snapshot.snap"), *c.place(name))
             start(c, name)
+            wait_for(lambda: c.status(name)["format"] >= 16, 20, "the migration")
             check(f"{version}: the snapshot has all objects", compare(c, name, release, of_cluster=False))
             check(f"{version}: the snapshot is what the exported manifest draws", manifest_problems(c, name, release / "export.yaml"))
         finally:
