@@ -12,7 +12,6 @@ func fuzzDoctor(_ bytes: [UInt8]) {
     let text = String(decoding: bytes, as: UTF8.self)
     _ = HostTexts.inodes(atPort: 7420, isTCP: true, in: text)
     _ = HostTexts.seconds(ofHTTPDate: text)
-    _ = HostTexts.lacksDoctor(version: text)
     _ = Redaction().hide(in: text)
     if let hosts = try? JSONDecoder().decode([HostFacts].self, from: Data(bytes)) {
         _ = DoctorReport(judging: Examination(hosts: hosts))

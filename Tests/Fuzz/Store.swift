@@ -50,7 +50,7 @@ func fuzzStore(_ kind: UInt8, _ bytes: [UInt8]) {
         _ = try? InterfaceRequest(checking: value, as: "fuzz")
         var edit = TopologyEdit(Topology())
         for (method, path) in [
-            ("PUT", "mirror"), ("POST", "mirror"), ("PUT", "mirror/comparison"), ("POST", "v2.0/subnets"),
+            ("POST", "mirror"), ("PUT", "mirror/comparison"), ("POST", "v2.0/subnets"),
             ("POST", "v2.0/ports"), ("POST", "v2.0/routers"),
         ] {
             var request = NeutronRequest(method, path)

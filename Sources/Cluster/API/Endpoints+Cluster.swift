@@ -137,7 +137,7 @@ struct ClusterEndpoints {
             parameters: [
                 .query(
                     "days", .integer(0...90),
-                    "Days during which both CAs are valid. Default: 7, or 0 while a node runs version 0.2.")
+                    "Days during which both CAs are valid. Default: 7.")
             ],
             answers: [.init(status: 204, text: "Started.")], problems: [409, 502, 503]
         ) { [node] call in

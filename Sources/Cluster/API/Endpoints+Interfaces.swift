@@ -53,8 +53,7 @@ struct InterfaceEndpoints {
             problems: [404, 409, 422, 503]
         ) { [node] call in
             let place = try place(call)
-            let request = try InterfaceRequest(checking: call.json, as: place.interface).fitted(
-                toFormat: node.replica.state.format)
+            let request = try InterfaceRequest(checking: call.json, as: place.interface)
             ConnectingInterfaces.begin(place.interface)
             defer { ConnectingInterfaces.end(place.interface) }
             let (old, port) = try await node.editLocalPorts(for: call) {
@@ -69,9 +68,7 @@ struct InterfaceEndpoints {
             }
             let leg = old?.owner == HostLeg.owner && old?.path == port.path ? old : nil
             var settings = try await node.settle(port, replacing: leg)
-            // Plugins of version 0.3.0 name no container, and refuse fields that they don't know.
-            settings.hasWayOut =
-                request.container != nil && node.replica.localState.topology.outsideRouter(of: port.path.device) != nil
+            settings.hasWayOut = node.replica.localState.topology.outsideRouter(of: port.path.device) != nil
             return .json(settings.value(.api))
         }
     }

@@ -163,7 +163,7 @@ struct NodeEndpoints {
                         "port": port, "packet": packet, "viewer": call.caller.tenant ?? TraceAnswer.operatorViewer,
                         "flow": call.caller.role == .operator ? call.query["flow"] ?? "" : "false",
                     ], host: host
-                ).limited(to: call.caller.tenant)  // A node of 0.5.0 ignores the viewer.
+                )
             }
             let host = call.caller.tenant == nil ? call.query["host"] : nil
             func owner(of address: IPAddress) -> String? {

@@ -59,9 +59,6 @@ struct TrustEndpoints {
             answers: [.init(status: 204, text: "Done.")], problems: [409, 503]
         ) { [node] call in
             let state = try await node.state(for: call)
-            guard state.format >= ClusterSettings.format else {
-                throw StoreRefusal.refused("the cluster's upgrade isn't finished", "run selvage cluster upgrade")
-            }
             let nodes = state.nodes.values.filter { state.nodeKeys[$0.id] == nil }.map(\.name).sorted()
             guard nodes.isEmpty else {
                 throw StoreRefusal.refused(

@@ -41,11 +41,11 @@ package struct ClusterAnswer: Codable, Sendable {
     package var alarms: [String]
     /// Sorted by name.
     package var nodes: [NodeAnswer]
-    /// The newest command format that the cluster logs. `nil` from nodes before 0.3.0.
+    /// The newest command format that the cluster logs. Hidden from tenants.
     package var format: Int?
     /// Remaining steps of an upgrade. `nil` if it is finished.
     package var upgrade: String?
-    /// Whether learners are workers. `nil` from nodes before 0.7.0.
+    /// Whether learners are workers. Hidden from tenants.
     package var restrictsWorkers: Bool?
 
     package init(

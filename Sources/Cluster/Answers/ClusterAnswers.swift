@@ -45,10 +45,10 @@ package struct TokenAnswer: Codable, Sendable {
     package var role: String
     /// The first node that joined with the token.
     package var usedBy: String?
-    /// How many nodes may join in total. `nil` before version 0.5.
-    package var uses: UInt16?
-    /// All nodes that joined with the token. `nil` before version 0.5.
-    package var nodes: [String]?
+    /// How many nodes may join in total.
+    package var uses: UInt16
+    /// All nodes that joined with the token.
+    package var nodes: [String]
 
     package init(id: String, token: String?, expires: String, role: String, uses: UInt16, nodes: [String]) {
         self.id = id
@@ -107,7 +107,7 @@ package struct JoinAnswer: Codable, Sendable {
     /// Peer addresses of the other nodes by id.
     package var peers: [String: String]
     package var encryptedZones: EncryptedZones?
-    /// The MTU of the zone `default`. Nodes before 0.7 don't send it.
+    /// The MTU of the zone `default`, if the zone exists.
     package var underlayMTU: Int?
     /// Only if it is restrictive.
     package var roster: Roster?
@@ -159,11 +159,11 @@ package struct AuthoritiesAnswer: Codable, Sendable {
         package var expires: String
         /// PEM.
         package var certificate: String
-        /// Whether nodes refuse what a former voter signs with its key. `nil` from nodes before 0.7.0.
-        package var requiresRecords: Bool?
+        /// Whether nodes refuse what a former voter signs with its key.
+        package var requiresRecords: Bool
 
         package init(
-            fingerprint: String, state: String, expires: String, certificate: String, requiresRecords: Bool? = nil
+            fingerprint: String, state: String, expires: String, certificate: String, requiresRecords: Bool
         ) {
             self.requiresRecords = requiresRecords
             self.fingerprint = fingerprint
@@ -203,8 +203,8 @@ package struct ClientCertificateAnswer: Codable, Sendable {
     package var certificate: String
     /// Certificates of the authorities to trust, PEM.
     package var authorities: String
-    /// Hexadecimal. `nil` from nodes before 0.4.0.
-    package var serial: String?
+    /// Hexadecimal.
+    package var serial: String
 
     package init(certificate: String, authorities: String, serial: String) {
         self.certificate = certificate

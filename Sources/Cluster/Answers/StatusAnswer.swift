@@ -13,19 +13,19 @@ package struct StatusAnswer: Codable, Sendable {
     /// Process id in the node's own PID namespace.
     package var processID: Int32
     package var uptimeSeconds: Double
-    /// How often the node has crashed on this host. Nodes before 0.6.0 have no such field.
-    package var crashes: Int?
+    /// How often the node has crashed on this host.
+    package var crashes = 0
     /// All drained hosts, also those that are off; `nil` if there is none.
     package var drainedHosts: [String]?
     package var ports: [Binding]
-    /// Ports whose machines are about to move here, and whose interfaces work. Nodes before 0.4.0 have no such list.
-    package var awaited: [String]?
-    /// Interfaces that were bound to a port, and stay closed to the host. Nodes before 0.4.0 have no such list.
-    package var closed: [ClosedInterface]?
+    /// Ports whose machines are about to move here, and whose interfaces work.
+    package var awaited: [String] = []
+    /// Interfaces that were bound to a port, and stay closed to the host.
+    package var closed: [ClosedInterface]
     /// Current problems, for display.
     package var problems: [String]
-    /// Those of the problems that are alarms, for programs. Nodes before 0.4.0 have no such list.
-    package var alarms: [RaisedAlarm]?
+    /// Those of the problems that are alarms, for programs.
+    package var alarms: [RaisedAlarm]
     /// Risks that an operator may have chosen. They are no problems.
     package var warnings: [String]?
     /// Changes that wait for `selvage confirm`, if there are any.
@@ -99,8 +99,8 @@ package struct StatusAnswer: Codable, Sendable {
 
     package init(
         host: String, revision: UInt64, staleSeconds: Double? = nil, datapath: String, processID: Int32,
-        uptimeSeconds: Double, ports: [Binding], closed: [ClosedInterface]? = nil, problems: [String],
-        alarms: [RaisedAlarm]? = nil, warnings: [String]? = nil
+        uptimeSeconds: Double, ports: [Binding], closed: [ClosedInterface] = [], problems: [String],
+        alarms: [RaisedAlarm] = [], warnings: [String]? = nil
     ) {
         self.host = host
         self.revision = revision
@@ -117,9 +117,9 @@ package struct StatusAnswer: Codable, Sendable {
 }
 
 extension StatusAnswer {
-    /// ``problems`` without the entries that repeat an alarm for older clients.
+    /// ``problems`` without the entries that repeat an alarm.
     package var problemsWithoutAlarm: [String] {
-        let repeated = Set((alarms ?? []).map { ReleasedText.alarm(cause: $0.cause, remedy: $0.remedy) })
+        let repeated = Set(alarms.map { ReleasedText.alarm(cause: $0.cause, remedy: $0.remedy) })
         return problems.filter { !repeated.contains($0) }
     }
 }

@@ -23,8 +23,8 @@ package struct TunnelAnswer: Codable, Sendable {
     package var sent: UInt64
     /// Number of probes.
     package var received: UInt64
-    /// Whether it neither sends nor accepts clear packets. Nodes before 0.4.0 have no such field.
-    package var encrypted: Bool?
+    /// Whether it neither sends nor accepts clear packets.
+    package var encrypted: Bool
     /// `on` or `off`, while its zone is being switched to that.
     package var switching: String?
     /// Ages of the keys in use; `nil` without one.
@@ -36,7 +36,7 @@ package struct TunnelAnswer: Codable, Sendable {
     package init(
         host: String, encapsulation: String, local: String, remote: String, state: String, seconds: Double,
         sinceMilliseconds: UInt64, failures: UInt64, detectionSeconds: Double, sent: UInt64, received: UInt64,
-        encrypted: Bool? = nil, switching: String? = nil, sendingKeySeconds: Double? = nil,
+        encrypted: Bool, switching: String? = nil, sendingKeySeconds: Double? = nil,
         receivingKeySeconds: Double? = nil, keyChanges: UInt64? = nil
     ) {
         self.host = host

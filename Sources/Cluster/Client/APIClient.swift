@@ -91,7 +91,7 @@ package struct APIClient: Sendable {
         var head = HTTPRequestHead(version: .http1_1, method: .init(rawValue: method), uri: uri)
         head.headers.add(name: "Host", value: target.host)
         head.headers.add(name: "Connection", value: "close")
-        // Releases up to 0.4.0 send none, and `/v1/export` relies on that.
+        // Without this header, a node of 0.7.0 can send an incomplete export.
         head.headers.add(name: "User-Agent", value: "selvage")
         if let key { head.headers.add(name: "Authorization", value: "Bearer \(key)") }
         for (name, value) in headers { head.headers.add(name: name, value: value) }

@@ -28,7 +28,7 @@ package struct Message: Hashable, Sendable {
         /// The receiver's log is durable and matches the leader's up to this index.
         case appended(LogIndex)
         /// The receiver's log doesn't contain `previous`. `hint` is the last position that may match. If `previous` is 0,
-        /// which every log contains, the receiver takes back all that it has acknowledged. Versions before 0.4 ignore that.
+        /// which every log contains, the receiver takes back all that it has acknowledged.
         case refused(previous: LogIndex, hint: LogPosition)
         /// Announces the leader and its commit index. `round` numbers heartbeats for reads.
         case heartbeat(commit: LogIndex, round: UInt64)

@@ -21,10 +21,4 @@ package enum HostTexts {
         var parts = tm()
         return strptime(text, "%a, %d %b %Y %H:%M:%S GMT", &parts) == nil ? nil : Int64(timegm(&parts))
     }
-
-    /// Whether a version of Selvage, such as `0.3.0`, is from before `selvage doctor`.
-    package static func lacksDoctor(version: String) -> Bool {
-        let numbers = version.split(separator: ".").compactMap { Int($0) }
-        return numbers.count >= 2 && numbers.lexicographicallyPrecedes([0, 4])
-    }
 }

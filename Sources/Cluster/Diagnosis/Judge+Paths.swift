@@ -32,7 +32,6 @@ extension Judge {
         let to = path.to
         let from = Self.senders
         let tunnels = path.tunnels.compactMap { finding(of: $0, on: path, from: host) }
-        if path.partner == .older { return tunnels }
         if path.partner != .answers, let finding = Self.unreachable(path, from: host) { return [finding] }
         var found = tunnels
         for (check, trial) in [(Check.tcp, path.peerPort), (.api, path.apiPort)] {
@@ -83,7 +82,7 @@ extension Judge {
     private static func withoutPartner(_ path: PathFacts, from host: HostFacts) -> Finding? {
         let to = path.to
         switch path.partner {
-        case .answers, .older: return nil
+        case .answers: return nil
         case .silent:
             guard let trial = path.peerPort, trial.outcome == .open else { return nil }
             // A node answers by a connection of its own, so the fault is usually at the host that asks.

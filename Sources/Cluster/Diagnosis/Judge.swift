@@ -21,13 +21,6 @@ struct Judge {
                 Finding(severity, .node, on: host, "node \(host)", reason, remedy: remedy)
             }
             switch absence.cause {
-            case .older(let version):
-                add(
-                    finding(
-                        .unchecked, "it runs \(version), which lacks selvage doctor",
-                        "upgrade it: see docs/how-to/upgrade.md"))
-            case .behindOlder(let node):
-                add(finding(.unchecked, "\(node) is too old to query it", "run selvage doctor on an upgraded host"))
             case .silent(let reason):
                 let isExplained = findings.contains { $0.severity == .problem && $0.host == host }
                 add(

@@ -8,8 +8,6 @@ package struct PathFacts: Codable, Sendable {
         case answers
         /// The node didn't answer this host's node.
         case silent
-        /// The node's version can't take part.
-        case older
         /// Nobody could be asked, because this host has no running node and no doctor waits there.
         case absent
         /// A doctor waits there, but for other hosts.
@@ -111,10 +109,6 @@ package struct TunnelFacts: Codable, Sendable {
 package struct Absence: Sendable {
     /// The reason why a node measured nothing.
     package enum Cause: Sendable {
-        /// Its version has no doctor.
-        case older(version: String)
-        /// The node that the command asks has no doctor, so it can't pass the request on.
-        case behindOlder(node: String)
         /// It doesn't answer the node that the command asks.
         case silent(reason: String)
         /// It doesn't answer at its own socket.

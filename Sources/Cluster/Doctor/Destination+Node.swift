@@ -13,8 +13,6 @@ extension Destination {
     ) async -> PathFacts {
         var probed = PathFacts(to: name, address: address)
         probed.tunnels = tunnels
-        probed.partner = .older
-        if isOlder { return probed }
         async let alone = tryAlone(listener)
         await probe(&probed, from: ownPort, hear: hear)
         let plain = await alone
@@ -34,9 +32,6 @@ extension Destination {
         do {
             path.clockAheadSeconds = clockLead(try await hear(.greeting).clockSeconds, asked: asked)
             path.partner = .answers
-        } catch StoreRefusal.remote {
-            // The node has gone back to an older version, and the cluster's record doesn't show that yet.
-            return
         } catch {
             path.partner = .silent
             path.silence = briefly(error)

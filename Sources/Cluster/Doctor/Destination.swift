@@ -21,8 +21,6 @@ package struct Destination: Sendable {
     package var tunnels: [TunnelFacts] = []
     /// Its node, if it is one of this host's cluster.
     package var node: NodeID?
-    /// Whether its node's version has no doctor.
-    package var isOlder = false
 
     package init(name: String, address: String, peerPort: Int?, api: (host: String, port: Int)?) {
         self.name = name
@@ -48,7 +46,6 @@ package struct Destination: Sendable {
             var destination = Destination(
                 name: node.name, address: peer.host, peerPort: peer.port, api: splitAddress(node.apiAddress))
             destination.node = node.id
-            destination.isOlder = HostTexts.lacksDoctor(version: node.version)
             destination.tunnels = state.topology.tunnels(from: host, to: node.name).map {
                 var tunnel = TunnelFacts(
                     isGRE: $0.zone.encapsulation == .gre, zone: $0.zone.name, local: "\($0.local)",

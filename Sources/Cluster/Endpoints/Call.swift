@@ -14,8 +14,6 @@ package struct Call: Sendable {
     package var conditions = RequestConditions()
     /// `Last-Event-ID`: the id of the last server-sent event that the client got before it lost its connection.
     var lastEventID: String?
-    /// Whether the request has none of the header fields that HTTP libraries add, like those of `selvage` up to 0.4.0.
-    package var isFromOlderCommand = false
     /// Whether a viewer only previews a change. It then passes the checks of write access.
     package var isPreviewByViewer = false
     package var body: ByteBuffer

@@ -60,7 +60,6 @@ package struct ObjectEndpoints {
                 "after", .name(kind.naming.rawValue),
                 "Continue after this name: `next` of the previous page."),
         ]
-        // Version 0.2.0 of the command sends these whatever it lists.
         let ignored = "Accepted but ignored for \(kind.plural)."
         let filters: [Endpoint.Parameter] = [
             .query("tenant", .string(), kind.naming == .plain ? ignored : "Only this tenant's objects."),

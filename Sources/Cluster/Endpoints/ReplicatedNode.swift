@@ -16,7 +16,7 @@ package protocol ReplicatedNode: Sendable {
     func forAnalysis(_ topology: Topology) -> Topology
     /// Waits until every node that the leader can reach has applied a revision, including its flows.
     func wait(for revision: UInt64, seconds: Double) async -> WaitAnswer
-    /// Problems of new bindings that would cut their host off. Hosts that don't answer, or run an older version, have none.
+    /// Problems of new bindings that would cut their host off. Hosts that don't answer have none.
     func bindingProblems(_ bindings: [(port: String, place: HostInterface)]) async -> [Problem]
     /// Problems of new host bridges, given by name, that a host uses itself. Hosts that don't answer have none.
     func hostBridgeProblems(_ bridges: [String: DevicePath]) async -> [Problem]

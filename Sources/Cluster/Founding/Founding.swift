@@ -13,7 +13,7 @@ import Wire
 /// Creates nodes that found a cluster or join one. Recovery.swift does so with the rest of a failed cluster.
 package enum Founding {
     /// Version of the program.
-    package static let version = "0.7.0"
+    package static let version = "0.8.0"
     /// Validity of a cluster's authority, seconds: ten years.
     package static let authorityLifetime: Int64 = 3650 * 86_400
     /// Validity of a node's certificate, seconds: ninety days. The node renews it when a third of that is left.

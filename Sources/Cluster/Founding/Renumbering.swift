@@ -78,14 +78,6 @@ package struct Renumbering: Sendable, Equatable {
 }
 
 extension Founding {
-    /// Result of a renumbering.
-    package struct Renumbered: Sendable {
-        /// The addresses that all nodes will have, by name.
-        package var hosts: [String: HostAddresses]
-        /// Nodes of a version that can't follow, as far as this node knows.
-        package var outdated: [String]
-    }
-
     /// Gives the stopped node of a directory new addresses for itself and for others.
     ///
     /// - Parameters:
@@ -94,7 +86,7 @@ extension Founding {
     package static func renumber(
         _ directory: NodeDirectory, _ renumbering: Renumbering, present: Set<IPAddress>,
         check: (Set<IPAddress>) throws -> Void
-    ) throws -> Renumbered {
+    ) throws -> [String: HostAddresses] {
         _ = try directory.identity()
         // The store's lock keeps a node from starting meanwhile. The log stays closed: a stand-in watches it.
         let store = try lockState(directory)
@@ -124,9 +116,7 @@ extension Founding {
             if let change = changes[node.name] { identity.peers[node.id.description] = change.peer }
         }
         try directory.write(identity)
-        return Renumbered(
-            hosts: book.hosts.filter { !$0.value.peer.isEmpty },
-            outdated: state.nodes(without: Transaction.callerFormat).map(\.name))
+        return book.hosts.filter { !$0.value.peer.isEmpty }
     }
 
     private static func lockState(_ directory: NodeDirectory) throws -> StateStore {

@@ -14,6 +14,7 @@ package struct Alarm: Hashable, Sendable {
         case digest
         case introduction
         case address
+        case oldFormat = "old-format"
         // Disks.
         case disk
         case unwritable

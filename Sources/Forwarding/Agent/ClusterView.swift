@@ -12,16 +12,13 @@ package struct ClusterView: Sendable, Equatable {
     package var removed: Set<String> = []
     /// The address that the packets of a host behind NAT arrive from, by host.
     package var translated: [String: IPv4Address] = [:]
-    /// Whether ``translated`` is still unknown, during a node's first seconds after an upgrade. All sources count meanwhile.
-    package var isLearning = false
 
     package init() {}
 
-    /// The sources whose clear tunnel packets count at `host`; `nil` if all do.
-    package func tunnelSources(at host: String, in topology: Topology) -> Set<IPv4Address>? {
+    /// The sources whose clear tunnel packets count at `host`.
+    package func tunnelSources(at host: String, in topology: Topology) -> Set<IPv4Address> {
         // A node's connections may come by the network that encryption distrusts.
         let trustsNAT = !topology.zones.values.contains { $0.step == .on }
-        if isLearning, trustsNAT { return nil }
         var sources: Set<IPv4Address> = []
         for other in topology.hosts.values where other.name != host && !removed.contains(other.name) {
             let clear = other.tunnelAddresses.filter { topology.zones[$0.key]?.step != .on }

@@ -39,8 +39,7 @@ package final class PathProber: Sendable {
     /// Times of a tunnel's probes, monotonic nanoseconds.
     private struct Times {
         var received: UInt64?
-        /// `nil` if the other end sends no full-size probes.
-        var fullSize: FullSizeWatch?
+        var fullSize = FullSizeWatch()
         var fullSizeSent: UInt64 = 0
         /// The time at which two probes in a row are missing. That shows an interruption sooner than BFD does.
         var overdue: UInt64 = 0
@@ -185,11 +184,10 @@ package final class PathProber: Sendable {
             times.received = now
             if now > times.overdue { times.interruptionEnd = now }
             times.overdue = control.state == .up ? now + max(interval, UInt64(control.desiredMinTx) * 1000) * 5 / 2 : 0
-            times.fullSize = key.sourcePort == PathProber.sourcePort ? times.fullSize ?? FullSizeWatch() : nil
             if isFullSize {
-                times.fullSize?.noteFullSizeProbe()
+                times.fullSize.noteFullSizeProbe()
             } else {
-                times.fullSize?.noteSmallProbe(isSenderUp: control.state == .up, now: now)
+                times.fullSize.noteSmallProbe(isSenderUp: control.state == .up, now: now)
             }
             state.times[path] = times
             if isFullSize { return (nil, false) }
@@ -291,8 +289,7 @@ package final class PathProber: Sendable {
 
     /// UDP port of single-hop BFD control packets (RFC 5881 section 4).
     static let port: UInt16 = 3784
-    /// A source port of the range in RFC 5881 section 4. It marks nodes that exchange full-size probes: versions before 0.4.0
-    /// use the port below it, and get none.
+    /// A source port of the range in RFC 5881 section 4. Nodes of 0.7.0 send full-size probes only to peers that use it.
     private static let sourcePort: UInt16 = 49_154
     /// Bytes of UDP payload from which a probe is a full-size one. A BFD packet has fewer.
     private static let leastFullSize = 256
@@ -313,7 +310,7 @@ package final class PathProber: Sendable {
                 continue
             }
             probes.append(probe(packet, target))
-            guard packet.state == .up, let times = state.times[path], times.fullSize != nil,
+            guard packet.state == .up, let times = state.times[path],
                 now >= times.fullSizeSent + PathProber.fullSizeNanoseconds
             else { continue }
             state.times[path]?.fullSizeSent = now

@@ -10,8 +10,6 @@ package final class StateStream: StateTransport {
     package enum Outcome: Sendable, Equatable {
         /// The peer took the batch, and tells whether it has the secret for datagrams.
         case taken(hasSecret: Bool)
-        /// The peer answered with an error. Versions before 0.4.0 do.
-        case refused
         case unreachable
     }
 
@@ -162,8 +160,8 @@ package final class StateStream: StateTransport {
             state.withLock { state in
                 guard var peer = state.peers[id], peer.epoch == batch.receiverEpoch else { return }
                 peer.outcome = outcome
-                if outcome != .unreachable { peer.watch.noteAnswer(now: now) }
                 if case .taken = outcome {
+                    peer.watch.noteAnswer(now: now)
                     state.counts.sent &+= UInt64(batch.datagrams.count)
                 } else {
                     peer.queue = []

@@ -14,8 +14,8 @@ package struct Opening: Codable, Sendable, Equatable {
         package var count: Int
         /// Those that clients use; empty for the ports' own.
         package var addresses: [String]
-        /// The same in a few words, for display. Nodes up to 0.4.0 send none.
-        package var summary: String?
+        /// The same in a few words, for display.
+        package var summary = ""
         /// If some of the ports have an origin: the first hundred by these names, with whole namespaces as one.
         package var origins: [String]?
     }

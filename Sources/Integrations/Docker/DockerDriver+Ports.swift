@@ -88,7 +88,6 @@ extension DockerDriver {
                     siblings(of: port, container: container, edit.base).first?.published
                     ?? Self.choose(mappings, avoiding: busy)
             }
-            request = request.fitted(toFormat: node.replica.state.format)
             port.container = request.container
             try edit.publish(request.published, by: &port, isPresent: node.isPresent)
             edit.put(port)

@@ -275,7 +275,7 @@ package struct DockerDriver: Sendable {
             port.path = edit.topology.freePath(on: port.path.device, like: name, at: place(veth)) {
                 $0.owner == Self.owner && $0.host == node.name && !node.isPresent($0.interface ?? "")
             }
-            port.workloadName = request.fitted(toFormat: node.replica.state.format).workloadName(at: port.path)
+            port.workloadName = request.workloadName(at: port.path)
             // Another container may need the address of the port that had this name.
             if edit.isLocal, var displaced = edit.topology.ports[port.path] {
                 displaced.path = formerPath
@@ -309,9 +309,7 @@ package struct DockerDriver: Sendable {
         let own = settings[at: "NetworkSettings", "Networks"].members.first {
             $0.value[at: "EndpointID"] == body[at: "EndpointID"]
         }
-        var request = InterfaceRequest.blank
-        request.aliases = ContainerOptions.aliases(in: own?.value[at: "Aliases"] ?? [])
-        let aliases = request.fitted(toFormat: node.replica.state.format).aliases
+        let aliases = ContainerOptions.aliases(in: own?.value[at: "Aliases"] ?? [])
         if aliases.isEmpty { return }
         try await node.editLocalPorts(for: nil) { edit in
             guard var port = edit.base.port(at: place(veth))?.withoutDeclarations else { return }

@@ -19,7 +19,7 @@ package struct GuestPorts: Sendable {
     /// A port outlives its interface by this time, so that a migration's target can take it over with its connections.
     package static let releaseSeconds = 2.0
 
-    /// Whether the cluster's format has declarations.
+    /// Whether this node may store declarations.
     package var canDeclare = false
 
     private let host: String

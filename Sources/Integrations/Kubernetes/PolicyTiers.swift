@@ -58,15 +58,7 @@ struct PolicyTiers: Sendable {
         keptGroups = groups
     }
 
-    /// - Parameter format: the command format that the cluster writes. An older leader would delete the chains.
-    init(_ inventory: Inventory, attachments: [IPAddress: IPAddress], format: UInt8) {
-        guard format >= DomainPattern.format else {
-            for name in inventory.clusterPolicies.keys {
-                problems[Origin(.clusterPolicy, name)] =
-                    "the policy has no effect until the upgrade of Selvage is finished; run selvage cluster upgrade"
-            }
-            return
-        }
+    init(_ inventory: Inventory, attachments: [IPAddress: IPAddress]) {
         let all = inventory.clusterPolicies.sorted {
             ($0.value.tier.rawValue, $0.value.priority, $0.key) < ($1.value.tier.rawValue, $1.value.priority, $1.key)
         }

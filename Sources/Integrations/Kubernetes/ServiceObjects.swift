@@ -17,8 +17,6 @@ struct ServiceObjects {
         /// The hosts of running pods, by address.
         var podHosts: [IPAddress: String]
         var hostZones: [String: String]
-        /// False until the cluster has finished its upgrade.
-        var canStoreHints: Bool
         /// Whether a TCP port belongs to Kubernetes itself.
         var isControlPlane: (IPAddress, UInt16) -> Bool
     }
@@ -176,13 +174,8 @@ struct ServiceObjects {
         let zones = Set(found.values.flatMap(\.zones))
         let hostZones = zones.isEmpty ? [:] : context.hostZones.filter { zones.contains($1) }
         let names = found.values.reduce(hostZones.count) { $0 + $1.hosts.count + $1.zones.count }
-        if !context.canStoreHints {
-            if !zones.isEmpty { problems.insert("zone hints are ignored until selvage cluster upgrade has run") }
-        } else if names * service.ports.count > Self.maxHintNames {
-            problems.insert("hints are ignored, because the Service has too many ports, endpoints and Nodes for them")
-        } else {
-            return (found, hostZones)
-        }
+        if names * service.ports.count <= Self.maxHintNames { return (found, hostZones) }
+        problems.insert("hints are ignored, because the Service has too many ports, endpoints and Nodes for them")
         return ([:], [:])
     }
 

@@ -174,9 +174,7 @@ extension Translator {
         (port.ownership, port.uuid, port.security) = (Ownership(Origin(.pod, name)), pod.uuid, [ObjectNames.pods])
         port.filters.outbound = NamespacePolicy.chain(of: name.namespace, .ingress)
         port.filters.egress = NamespacePolicy.chain(of: name.namespace, .egress)
-        if format >= KubernetesCluster.dedicatedHostsFormat, topology.hosts[pod.host] != nil {
-            port.scheduledOn = pod.host
-        }
+        if topology.hosts[pod.host] != nil { port.scheduledOn = pod.host }
         // A pod may only lower the limits of its bridge.
         for direction in [\PortQuality.egress, \.ingress] {
             let usual = topology.bridges[bridge]?.quality[keyPath: direction]?.kilobits ?? .max
@@ -244,8 +242,7 @@ extension Translator {
         let context = ServiceObjects.Context(
             settings: settings, router: try router(in: batch.edit.topology), slices: inventory.slices(of: name),
             assigned: loadBalancers.assigned[name], standbyHosts: service.loadBalancer == nil ? [] : standbyHosts,
-            topology: batch.edit.base, podHosts: podHosts, hostZones: hostZones,
-            canStoreHints: format >= Pool.preferencesFormat, isControlPlane: isControlPlane)
+            topology: batch.edit.base, podHosts: podHosts, hostZones: hostZones, isControlPlane: isControlPlane)
         var objects = ServiceObjects(name, service, context)
         if let reason = refusals[.service(name)] { objects.restrictToExisting(because: reason) }
         try replace(.service(name), with: objects.pools + objects.vips, &batch.edit)
@@ -262,8 +259,7 @@ extension Translator {
     }
 
     private var standbyHosts: Set<String> {
-        guard format >= KubernetesCluster.dedicatedHostsFormat else { return [] }
-        return Set(inventory.nodes.filter(\.value.isStandby).keys.map(ObjectNames.host))
+        Set(inventory.nodes.filter(\.value.isStandby).keys.map(ObjectNames.host))
     }
 
     /// An address that another Service has must not take this one's other addresses down. Returns the reasons.

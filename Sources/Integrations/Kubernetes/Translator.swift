@@ -64,9 +64,6 @@ package struct Translator: Sendable {
         didSet { if knowsClusterPolicies != oldValue { areTiersStale = true } }
     }
     package var apiServer: APIServer?
-    /// The command format that the cluster writes.
-    package var format = UInt8.max
-    private var observedFormat = UInt8.max
     /// The last topology that was observed.
     private(set) var topology = Topology()
     private(set) var settings = KubernetesCluster.Settings.blank
@@ -224,8 +221,7 @@ package struct Translator: Sendable {
         let isReconfigured =
             oldSettings != settings || oldRouter != new.outsideRouter(of: bridge)?.path
             || old.bridges[bridge]?.networks != new.bridges[bridge]?.networks
-            || old.bridges[bridge]?.quality != new.bridges[bridge]?.quality || observedFormat != format
-        observedFormat = format
+            || old.bridges[bridge]?.quality != new.bridges[bridge]?.quality
         if isReconfigured {
             for unit in Array(owned.keys) + Array(problems.keys) + [.common, .cleanup] { retry(unit) }
             staleServices.formUnion(inventory.services.keys)
@@ -335,7 +331,7 @@ package struct Translator: Sendable {
         let old = exchange(
             &tiers,
             with: knowsClusterPolicies
-                ? PolicyTiers(inventory, attachments: attachments, format: format)
+                ? PolicyTiers(inventory, attachments: attachments)
                 : PolicyTiers(keepingThoseOf: tenant, in: topology))
         if let kept = old.keptGroups, tiers.keptGroups == nil {
             for name in kept { note(.unusedGroup(name)) }

@@ -123,7 +123,8 @@ package struct KubernetesReconciler: Reconciler {
             session.translator.retry()
             session.nextRetry = now + Self.retryInterval
         }
-        session.translator.format = replica.withState { $0.format }
+        // An old format would take only parts of a policy.
+        if replica.withState({ $0.needsMigration }) { return }
         session.translator.observe(replica.withState { $0.topology })
         if session.translator.hasWork {
             try await write(&session.translator, hasQuotas: session.kubeconfig != nil)

@@ -30,8 +30,7 @@ struct ChartValues: Sendable, Equatable {
     /// - Parameter underlayMTU: that of the leader's NIC. It counts only for a new cluster.
     /// - Returns: the values that can't take effect.
     func apply(
-        to edit: inout TopologyEdit, serviceNetworks: [String], nodeAddresses: [IPAddress], format: UInt8,
-        underlayMTU: Int? = nil
+        to edit: inout TopologyEdit, serviceNetworks: [String], nodeAddresses: [IPAddress], underlayMTU: Int? = nil
     ) throws -> [Problem] {
         let (tenant, current) = (ChartPod.tenant, edit.base)
         let wanted = try objects(serviceNetworks: serviceNetworks)
@@ -41,23 +40,6 @@ struct ChartValues: Sendable, Equatable {
         var problems: [Problem] = []
         cluster.settings.kubeconfig = nil
         cluster.ownership.owner = KubernetesCluster.owner
-        if format < KubernetesCluster.dedicatedHostsFormat {
-            let waiting = [
-                ("routedNetworks", !cluster.settings.routedNetworks.isEmpty),
-                ("restrictWorkers", cluster.settings.restrictsLearners),
-                ("tunnelPort", tunnelPort ?? VXLAN.port != VXLAN.port),
-            ]
-            problems += waiting.filter(\.1).map {
-                Problem($0.0, "has no effect until the upgrade is finished", remedy: "run selvage cluster upgrade")
-            }
-            (cluster.settings.hasDedicatedHosts, cluster.settings.restrictsLearners) = (false, false)
-            cluster.settings.routedNetworks = []
-        }
-        if format < DomainPattern.format, !exchange(&cluster.settings.dnsServers, with: []).isEmpty {
-            problems.append(
-                Problem(
-                    "dnsServers", "has no effect until the upgrade is finished", remedy: "run selvage cluster upgrade"))
-        }
         edit.put(cluster)
 
         if current.settings[tenant] == nil {
@@ -73,7 +55,7 @@ struct ChartValues: Sendable, Equatable {
                 current.kubernetesCluster(of: tenant) == nil ? underlayMTU.map { min(max($0, 1280), 65_535) } : nil
             zone.underlayMTU = values["mtu"]?.text.flatMap { Int($0) } ?? detected ?? zone.underlayMTU
             zone.encapsulation = values["tunnel"]?.text.flatMap { .init(rawValue: $0) } ?? zone.encapsulation
-            if format >= KubernetesCluster.dedicatedHostsFormat { zone.port = tunnelPort ?? zone.port }
+            zone.port = tunnelPort ?? zone.port
             edit.put(zone)
         }
 

@@ -19,8 +19,6 @@ package struct DriverSettings: Sendable, Equatable {
     package let nova: Nova?
 
     static let key = NeutronResource(name: "driver").key
-    /// The first command format that can store ``nova``.
-    private static let novaFormat: UInt8 = 9
 
     /// `nil` unless a driver has sent settings.
     package init?(_ topology: Topology) {
@@ -34,14 +32,14 @@ package struct DriverSettings: Sendable, Equatable {
         }
     }
 
-    /// Stores the settings of a request. Those of Nova wait until the cluster's format holds them.
-    static func store(_ given: Value, format: UInt8, in edit: inout TopologyEdit) throws {
+    /// Stores the settings of a request.
+    static func store(_ given: Value, in edit: inout TopologyEdit) throws {
         guard let interval = given.number("interval"), (1...86_400).contains(interval) else {
             throw NeutronError.invalid("settings need an interval of 1 to 86400 seconds")
         }
         var values: Value = ["interval": .integer(interval)]
         var password: String?
-        if let nova = given["nova"], !nova.isNull, format >= novaFormat {
+        if let nova = given["nova"], !nova.isNull {
             guard !nova.string("host").isEmpty, (1...65_535).contains(nova.number("port") ?? 0),
                 nova.json.count <= 32_768
             else { throw NeutronError.invalid("nova needs host and port, and is limited to 32 KiB including CAs") }

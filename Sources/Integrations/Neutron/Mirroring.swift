@@ -75,8 +75,8 @@ struct Mirroring {
     }
 
     /// Stores the driver's settings, and lets the bridges follow them and the MTU of tunnels.
-    func configure(_ settings: Value, format: UInt8, _ edit: inout TopologyEdit) throws {
-        try DriverSettings.store(settings, format: format, in: &edit)
+    func configure(_ settings: Value, _ edit: inout TopologyEdit) throws {
+        try DriverSettings.store(settings, in: &edit)
         var redrawn = edit
         var touched = cloud
         for network in cloud.all(.network) { touched[.network, network.id] = network }

@@ -15,9 +15,8 @@ extension NeutronRequest {
             ]
         case ("GET", "ports"): return forwarding.report(in: edit.topology)
         case ("POST", ""): return try copy(&edit)
-        case ("PUT", ""): return try replace(&edit)
         case ("PUT", "comparison"):
-            try Mirroring(edit.topology).configure(body["settings"] ?? .null, format: format, &edit)
+            try Mirroring(edit.topology).configure(body["settings"] ?? .null, &edit)
             return [:]
         default: throw unknown
         }
@@ -34,7 +33,7 @@ extension NeutronRequest {
         var mirroring = try Mirroring(edit.topology)
         // Afterwards only comparisons change them, so that servers with different settings don't with each request.
         if let settings = body["settings"], DriverSettings(edit.topology) == nil {
-            try mirroring.configure(settings, format: format, &edit)
+            try mirroring.configure(settings, &edit)
         }
         let scopes = body.list("scopes")
         let named = Set(scopes.flatMap { $0["filter"]?.list("id") ?? [] }.compactMap(\.text))
@@ -54,16 +53,5 @@ extension NeutronRequest {
             "refused": refused, "seen": newer,
             "again": Value(.object(again.map { .init($0.key, .array($0.value.map { .string($0.id) })) })),
         ]
-    }
-
-    /// The request of version 0.3.0's driver. It reads `serial`, then its database, and begins again if anything has
-    /// changed in between.
-    private func replace(_ edit: inout TopologyEdit) throws -> Value {
-        var mirroring = try Mirroring(edit.topology)
-        guard body.number("serial") == mirroring.cloud.serial else {
-            throw NeutronError(412, "Stale", "the mirror has changed: read again")
-        }
-        let all = try mirroring.changes(body.list("scopes"))
-        return ["refused": mirroring.apply(all, &edit), "more": .boolean(all.count > Mirroring.changesAtOnce)]
     }
 }

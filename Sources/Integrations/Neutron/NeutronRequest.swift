@@ -21,8 +21,6 @@ package struct NeutronRequest: Sendable {
     package var time = ""
     /// The values of `If-Match`.
     package var conditions: [String] = []
-    /// The cluster's command format.
-    package var format = UInt8.max
     /// Needed only if ``showsStatus``.
     package var forwarding = ForwardingPorts()
 
@@ -54,7 +52,7 @@ package struct NeutronRequest: Sendable {
     }
 
     package func answer(_ edit: inout TopologyEdit) throws -> Answer {
-        defer { if format >= Ownership.format { edit.claim(for: NeutronResource.owner) } }
+        defer { edit.claim(for: NeutronResource.owner) }
         if path.first == "mirror" { return (200, try mirror(&edit)) }
         guard path.count > 1, path[0] == "v2.0" else { throw unknown }
         if path[1] == "extensions", method == "GET" { return (200, try extensions()) }

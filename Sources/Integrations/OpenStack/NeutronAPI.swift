@@ -52,7 +52,6 @@ package struct NeutronAPI: ForeignAPI {
         request.project = call.caller.tenant
         request.time = rfc3339(wallSeconds())
         request.conditions = call.conditions.match
-        request.format = node.replica.state.format
         if request.method != "GET" { try call.mayWrite(call.caller.tenant) }
         if call.body.readableBytes > 0 {
             do { request.body = try Value(json: call.body.bytes) } catch {

@@ -72,7 +72,7 @@ struct LocalNode {
             Self.settings)
     }
 
-    /// Empty if the gateways may lead anywhere, or if the node is older than 0.5.0.
+    /// Empty if the gateways may lead anywhere.
     func networks(behind interface: String) async -> [Prefix] {
         let list = try? Value(
             json: await client.call("GET", "/v1/interfaces/\(percentEncoded(interface))/networks").body)

@@ -33,7 +33,7 @@ package struct GuestSettings: Record {
         Field("routes", \.routes, .list(.described("NETWORK via ADDRESS") { DHCPRoute($0) }), "Additional routes"),
         Field("dns", \.nameServers, .list(.address), "Name servers"),
         Field("search", \.search, .list(.string), "Search domains"),
-        Field("outside", \.hasWayOut, .flag, "For requests with `container`: whether the bridge has host egress"),
+        Field("outside", \.hasWayOut, .flag, "Whether the bridge has host egress"),
     ]
 
     package func gateway(for address: InterfaceAddress) -> IPAddress? {

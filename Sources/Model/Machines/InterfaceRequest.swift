@@ -21,8 +21,6 @@ package struct InterfaceRequest: Record {
     package var aliases: Set<String> = []
     package var hasDefaultRoute = true
     package var hostRoutes: [Prefix]?
-    /// Whether the cluster can store ``Port/workloadName``.
-    package private(set) var storesName = false
 
     package static let blank = InterfaceRequest()
     package static let spelling = Spelling("InterfaceRequest")
@@ -59,20 +57,9 @@ package struct InterfaceRequest: Record {
         ),
     ]
 
-    /// The request as a cluster of a command format can store it. Containers must start while an upgrade isn't finished.
-    package func fitted(toFormat format: UInt8) -> InterfaceRequest {
-        var request = self
-        request.storesName = format >= WorkloadSettings.format
-        if format >= 6 { return request }
-        request.container = nil
-        request.aliases = []
-        request.published = published.singlePorts
-        return request
-    }
-
     /// The ``Port/workloadName`` of a port that was named after this request.
     package func workloadName(at path: PortPath) -> String? {
-        guard storesName, let name, name != path.name else { return nil }
+        guard let name, name != path.name else { return nil }
         let printable = String(
             name.filter { $0.isASCII && ($0.isLetter || $0.isNumber || "-_.".contains($0)) }.prefix(90))
         return printable.isEmpty ? nil : printable

@@ -7,7 +7,6 @@ package struct ManifestWriter {
     private let topology: Topology
     private let style: Style
     private var includesManaged = false
-    private var format = UInt8.max
     private var text = ""
     /// Links by device, and the ports that they stand for.
     private var links: [ObjectKey: [Value]] = [:]
@@ -27,20 +26,9 @@ package struct ManifestWriter {
         return writer.text
     }
 
-    /// The first line of an export that lacks keys. The reader refuses it, because applying it would remove those settings.
+    /// The first line of an export that a node of 0.7.0 or earlier left keys out of. The reader refuses such a file, because
+    /// applying it would remove those settings.
     static let incompleteMarker = "# Incomplete: settings that this older selvage command can't read are left out.\n"
-
-    /// All objects, managed ones too, for display by a release that refuses keys newer than its command format.
-    package static func write(_ topology: Topology, tenant: String?, hidesSecrets: Bool, readableIn format: UInt8)
-        -> String
-    {
-        var writer = ManifestWriter(topology, Style(.manifest, hidesSecrets: hidesSecrets))
-        (writer.includesManaged, writer.format) = (true, format)
-        if tenant == nil { writer.writeTop() }
-        writer.writeTenants(only: tenant)
-        let whole = write(topology, tenant: tenant, hidesSecrets: hidesSecrets, includesManaged: true)
-        return writer.text == whole ? whole : incompleteMarker + writer.text
-    }
 
     /// The fields of one object, laid out as in a manifest.
     package static func write(fields: Value) -> String {
@@ -121,22 +109,13 @@ package struct ManifestWriter {
     }
 
     private func value(_ key: ObjectKey) -> Value? {
-        guard var object = topology[key]?.content, key.kind.since <= format, isWritten(key) else { return nil }
-        // This is an entry of a map, so no field declares its format.
-        if format < DomainPattern.format, var settings = object as? TenantSettings {
-            settings.lifetimes[.domains] = nil
-            object = settings
-        }
+        guard let object = topology[key]?.content, isWritten(key) else { return nil }
         var value = TopologyObject(object.exported(from: topology)).value(style)
         // Another cluster would encrypt it, like its zone `default`.
         if (object as? TunnelZone)?.encrypts == false, topology.zones["default"]?.encrypts == true {
             value.members.append(.init("encrypt", false))
         }
-        if format == .max { return value }
-        // A chain is written as the list of its rules.
-        let body = key.kind.type.spelling.body
-        let older = key.kind.type.keys.omittingKeys(newerThan: format, from: body.map { [$0: value] } ?? value)
-        return body.flatMap { older[$0] } ?? older
+        return value
     }
 
     private mutating func writeFields(_ depth: Int, of key: ObjectKey?) {

@@ -36,8 +36,7 @@ extension RunningState {
     /// - Parameters:
     ///   - current: the object in force.
     ///   - topology: the topology in force.
-    ///   - isRecorded: whether the cluster's format can record what was applied, see ``TopologyObject/recordFormat``.
-    func merge(_ current: TopologyObject?, in topology: Topology, into object: inout TopologyObject, isRecorded: Bool) {
+    func merge(_ current: TopologyObject?, in topology: Topology, into object: inout TopologyObject) {
         if var port = object.as(Port.self) {
             let old = current?.as(Port.self)
             let applied = bindings[port.path]
@@ -48,7 +47,7 @@ extension RunningState {
                 }
             }
             if let old { port.keepBindingSettings(of: old) }
-            port.appliedBinding = isRecorded ? applied : nil
+            port.appliedBinding = applied
             object.content = port
         } else if var pool = object.as(Pool.self) {
             let old = current?.as(Pool.self)
@@ -69,7 +68,7 @@ extension RunningState {
                     pool.members.append(entry)
                 }
             }
-            pool.appliedStates = isRecorded ? applied : [:]
+            pool.appliedStates = applied
             object.content = pool
         }
     }

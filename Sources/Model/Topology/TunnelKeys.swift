@@ -17,14 +17,11 @@ package enum TunnelKeys {
     /// The first command format whose nodes all know ``Tracked`` and the entry addresses of published ports.
     package static let trackingFormat: UInt8 = 11
 
-    /// The first command format whose nodes all replicate conntrack entries as records, and restore zones from them.
-    package static let recordsFormat: UInt8 = 15
-
     /// Bits that are added to a port's key for packets that the datapaths track. Keys that a cluster assigned with these bits in an
     /// earlier format keep their meaning.
     package enum Tracked: UInt32, CaseIterable, Sendable {
         case request = 0x20_0000
-        /// A request that came in by a published port of the sending host. Version 0.4.0 sends all tracked packets with this bit.
+        /// A request that came in by a published port of the sending host.
         case published = 0x40_0000
         case reply = 0x60_0000
         /// A request of a connection that its client's zone has made unique. It replaces any entry of the server.

@@ -26,7 +26,8 @@ extension ClusterCommand {
         func perform() async throws {
             let bound = try await Objects.list(client, Port.kind, [("host", node), ("stale", "true")])
             let ports = bound.isEmpty ? "" : " Ports are bound to it."
-            let secrets = try await knownSecrets()
+            let secrets: [SecretAnswer] = try await client.value(
+                "GET", "/v1/cluster/nodes/\(percentEncoded(node))/secrets")
             try confirm("Remove \(node) permanently?\(ports)", yes)
             try await client.call(
                 "DELETE", "/v1/cluster/nodes/\(percentEncoded(node))", query: force ? [("force", "true")] : [])
@@ -43,24 +44,10 @@ extension ClusterCommand {
             }
             try output.show(Shown(removed: node, secrets: secrets)) {
                 print("\(node) was removed; stop its node, or let it return with selvage cluster join TOKEN --rejoin")
-                print("hosts of version 0.7 or later exchange no tunnel packets with it from now on")
+                print("the other hosts exchange no tunnel packets with it from now on")
                 print("if it won't return, run: selvage delete host \(node)")
                 print("secrets that the node had access to:")
                 for secret in secrets { print(lines: "  \(secret.secret)\n      \(secret.remedy)") }
-            }
-        }
-
-        private func knownSecrets() async throws -> [SecretAnswer] {
-            do {
-                return try await client.value("GET", "/v1/cluster/nodes/\(percentEncoded(node))/secrets")
-            } catch let refusal as APIRefusal where refusal.status == 404 {
-                // Nodes before 0.4.0 lack this path. If it is the node that doesn't exist, the removal reports that.
-                return [
-                    SecretAnswer(
-                        "the key of the certificate authority, if it was a voter",
-                        remedy: "selvage cluster certs --rotate --grace-days 0"),
-                    SecretAnswer("all BGP passwords", remedy: "set new ones on the peers and in the manifest"),
-                ]
             }
         }
     }

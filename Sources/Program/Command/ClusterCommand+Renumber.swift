@@ -67,17 +67,13 @@ extension ClusterCommand {
         func perform() async throws {
             let directory = NodeDirectory(data)
             let present = Set(try RouteNetlink().addresses().map(\.own))
-            let done = try Founding.renumber(directory, try renumbering(), present: present) { own in
+            let hosts = try Founding.renumber(directory, try renumbering(), present: present) { own in
                 if !anyAddress { try Self.refuse(missing: own.subtracting(present), directory) }
             }
-            if !done.outdated.isEmpty {
-                let names = done.outdated.joined(separator: ", ")
-                note("warning: nodes before 0.4.0 don't support address changes: upgrade \(names)")
-            }
-            try output.show(done.hosts) {
+            try output.show(hosts) {
                 output.table(
                     ["NODE", "PEER ADDRESS", "API ADDRESS", "TUNNEL ADDRESSES"],
-                    done.hosts.sorted { $0.key < $1.key }.map { name, host in
+                    hosts.sorted { $0.key < $1.key }.map { name, host in
                         let tunnels = host.tunnels.sorted { $0.key < $1.key }.map { "\($0.key): \($0.value)" }
                         return [name, host.peer, host.api, tunnels.joined(separator: ", ")]
                     })

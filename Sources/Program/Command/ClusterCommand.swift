@@ -189,7 +189,7 @@ struct ClusterCommand: AsyncParsableCommand {
             try output.show(answer) {
                 print(
                     answer.wasFinished
-                        ? "nothing to do: the cluster is at version \(answer.version) already"
+                        ? "nothing to do: the cluster has the data format of version \(answer.version) already"
                         : "the cluster is at version \(answer.version) now")
             }
         }

@@ -59,7 +59,7 @@ struct DescribeCommand: ReportingCommand {
         return Value(.object(first + members.filter { !first.contains($0) }))
     }
 
-    /// `nil` if the node is too old, or lacks the port. The request for the object then tells which.
+    /// `nil` if the node lacks the port. The request for the object then reports that.
     private func portStatus() async throws -> PortAnswer? {
         do { return try await client.value("GET", "/v1/port-status", query: [("port", name)]) as PortAnswer } catch let
             refusal as APIRefusal where refusal.status == 404 && PortPath(name) != nil

@@ -189,7 +189,7 @@ struct TunnelsCommand: ReportingCommand {
                             tunnel.state, "\(Int(tunnel.seconds)) s",
                             tunnel.detectionSeconds > 0 ? "\(Int(tunnel.detectionSeconds * 1000)) ms" : "-",
                             "\(tunnel.failures)", "\(tunnel.sent)", "\(tunnel.received)",
-                            tunnel.switching.map { "switching \($0)" } ?? (tunnel.encrypted == true ? "yes" : "no"),
+                            tunnel.switching.map { "switching \($0)" } ?? (tunnel.encrypted ? "yes" : "no"),
                             Self.keyAge(of: tunnel),
                         ]
                     }
@@ -200,7 +200,7 @@ struct TunnelsCommand: ReportingCommand {
     /// The age of the older of its two keys.
     private static func keyAge(of tunnel: TunnelAnswer) -> String {
         guard let sending = tunnel.sendingKeySeconds, let receiving = tunnel.receivingKeySeconds else {
-            return tunnel.encrypted == true ? "no key" : "-"
+            return tunnel.encrypted ? "no key" : "-"
         }
         return "\(Int(max(sending, receiving))) s"
     }

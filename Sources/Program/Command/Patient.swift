@@ -19,7 +19,6 @@ struct Patient: Sendable {
         var client: APIClient
         /// Whether the client's node passes requests on to this one.
         var isForwarded = false
-        var version: String?
         /// The command that starts it, if the client leads to it directly.
         var start: String?
 
@@ -33,7 +32,7 @@ struct Patient: Sendable {
     var nodes: [Node] = []
     /// The problems that these nodes report themselves.
     var symptoms: [Symptom] = []
-    var silentHosts: [String] { examination.absences.filter { $0.isMissing($0.host) }.map(\.host) }
+    var silentHosts: [String] { examination.absences.map(\.host) }
     /// The stored topology of a stopped node.
     var storedTopology: Topology?
     /// Paths of nodes' logs, by host.
@@ -68,11 +67,9 @@ extension Patient {
         let client = try options.clients()[0]
         self.init(name: cluster.node)
         // A node that has never reached its cluster isn't in its own list.
-        let own = Node(
-            name: cluster.node, client: client, version: cluster.nodes.first { $0.name == cluster.node }?.version)
+        let own = Node(name: cluster.node, client: client)
         let others = cluster.nodes.filter { $0.name != cluster.node }
-        try await examine(
-            [own] + others.map { Node(name: $0.name, client: client, isForwarded: true, version: $0.version) })
+        try await examine([own] + others.map { Node(name: $0.name, client: client, isForwarded: true) })
     }
 
     private enum Outcome: Sendable {
@@ -82,16 +79,13 @@ extension Patient {
     }
 
     private mutating func examine(_ all: [Node]) async throws {
-        let results = await all.concurrentMap { [name] node -> (outcome: Outcome, status: StatusAnswer?) in
-            let outcome = await Self.examine(node, through: name)
-            switch outcome {
-            case .forbidden, .absent(.silent), .absent(.stopped): return (outcome, nil)
-            case .measured, .absent:
-                let status = await within(seconds: Self.querySeconds) {
-                    try? await node.client.ask(Reports.status, host: node.host)
-                }
-                return (outcome, status ?? nil)
+        let results = await all.concurrentMap { node -> (outcome: Outcome, status: StatusAnswer?) in
+            let outcome = await Self.examine(node)
+            guard case .measured = outcome else { return (outcome, nil) }
+            let status = await within(seconds: Self.querySeconds) {
+                try? await node.client.ask(Reports.status, host: node.host)
             }
+            return (outcome, status ?? nil)
         }
         for (node, (outcome, status)) in zip(all, results) {
             switch outcome {
@@ -106,43 +100,27 @@ extension Patient {
                 examination.problems =
                     (examination.problems ?? [])
                     + reported.map { NodeProblem(status.host, $0.cause, remedy: $0.remedy) }
-            } else if examination.absences.last?.isMissing(node.name) != true {
+            } else if examination.absences.last?.host != node.name {
                 examination.absences.append(Absence(node.name, .silent(reason: "it doesn't report its status")))
             }
         }
     }
 
-    private static func examine(_ node: Node, through asked: String) async -> Outcome {
-        let older = Absence.Cause.older(version: node.version ?? "an older version")
+    private static func examine(_ node: Node) async -> Outcome {
         let seconds = DoctorLimits.examinationSeconds + 2 * DoctorLimits.answerSeconds
         let outcome = await within(seconds: seconds) { () -> Outcome in
             do {
                 let query = node.host.map { [("host", $0)] } ?? []
                 return .measured(try await node.client.value("POST", "/v1/node/examination", query: query))
             } catch let refusal as APIRefusal {
-                switch refusal.status {
-                case 401, 403: return .forbidden(refusal)
-                case 404, 405:
-                    let isOlder = !node.isForwarded || node.version.map(HostTexts.lacksDoctor) == true
-                    return .absent(isOlder ? older : .behindOlder(node: asked))
-                default: return .absent(refusal.type == "version" ? older : .silent(reason: briefly(refusal)))
-                }
+                return [401, 403].contains(refusal.status)
+                    ? .forbidden(refusal) : .absent(.silent(reason: briefly(refusal)))
             } catch {
                 return .absent(
                     node.start.map { .stopped(reason: briefly(error), start: $0) } ?? .silent(reason: briefly(error)))
             }
         }
         return outcome ?? .absent(.silent(reason: "it didn't respond within \(seconds) s"))
-    }
-}
-
-extension Absence {
-    /// Whether this already says that a host doesn't answer.
-    fileprivate func isMissing(_ name: String) -> Bool {
-        switch cause {
-        case .silent, .stopped: host == name
-        case .older, .behindOlder: false
-        }
     }
 }
 

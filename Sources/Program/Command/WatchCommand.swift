@@ -60,8 +60,7 @@ struct WatchCommand: ReportingCommand {
             let object = try Value(json: Array(data.utf8))
             if output.format == .yaml { return try say((["---"] + object.yamlLines).joined(separator: "\n")) }
             let sign = fields["event"] == "put" ? "~" : "-"
-            // Nodes of version 0.2 send the revision only as the event's id.
-            let revision = object["revision"]?.text ?? fields["id"] ?? "?"
+            let revision = object["revision"]?.text ?? "?"
             let change = "\(revision)  \(sign) \(object["kind"]?.text ?? "") \(object["name"]?.text ?? "")"
             // Scripts read the short line.
             let details = output.format == .wide ? [object["time"]?.text, object["caller"]?.text] : []

@@ -149,6 +149,9 @@ package final class Node: Sendable {
             EncryptionRolloutController(replica: replica, obstacles: encryption.obstacles),
             ExpectationController(replica: replica, threads: reportThreads, withoutFailures: agent.withoutFailures),
             ExposedSecretsController(replica: replica),
+            FormatMigrationController(
+                replica: replica, archive: SnapshotArchive(path: directory.snapshots, maxCount: 0),
+                fileThread: context.fileThread, leases: { agent.state.savedLeases }),
             KernelModuleService(
                 agent: agent, alarms: alarms, choice: configuration.datapath,
                 causesOfFallback: context.causesOfFallback, restart: { context.onRestart.closure?() }),

@@ -72,7 +72,7 @@ enum PeerCalls {
     /// The interfaces that the host can't do without, each with the reason.
     static let vitalInterfaces = PeerCall<Void, [String: String]>(20, by: .members, .empty, .json, timeout: .seconds(1))
     static let releaseInterface = PeerCall<String, ReleaseOutcome>(21, by: .allButWorkers, .text, .json)
-    /// From names of Linux bridges to the reasons why the host needs them itself. Since 0.5.0.
+    /// From names of Linux bridges to the reasons why the host needs them itself.
     static let hostBridgeRefusals = PeerCall<[String], [String: String]>(
         23, by: .members, .json, .json, timeout: .seconds(1))
     static let exposure = PeerCall<Void, Exposure>(
@@ -109,16 +109,14 @@ enum PeerCalls {
         92, by: .allButWorkers, .json, .optional(.json), timeout: .seconds(5))
     /// Neutron's driver has compared its resources. The request is the problem, or empty.
     static let neutronCompared = PeerCall(100, by: .allButWorkers, .text, .empty, timeout: .seconds(2))
-    /// Sets the level if one is given. Since 0.5.0.
+    /// Sets the level if one is given.
     static let logLevel = PeerCall<LogLevel?, LogLevel>(110, by: .allButWorkers, .json, .json)
 
-    /// The tenants whose Kubernetes API server the node reaches. Since 0.6.0.
+    /// The tenants whose Kubernetes API server the node reaches.
     static let kubernetesTenants = PeerCall<Void, Set<String>>(120, by: .members, .empty, .json, timeout: .seconds(4))
 
-    /// Since 0.7.0.
     static let logStanding = PeerCall<Void, LogStanding>(130, by: .members, .empty, .json)
 
-    /// Since 0.7.0.
     static let roster = PeerCall<Void, Roster>(140, by: .members, .empty, .json, timeout: .seconds(1))
 
     private static let unixTime = PeerCodec<Int64>.binary(

@@ -42,8 +42,6 @@ package struct RuleSet: Sendable, Equatable {
 
     static let packetTable = NFTables.Table(.inet, "selvage_host")
     static let names = [packetTable, NFTables.Table(.netdev, "selvage_host")]
-    /// The table that version 0.3.0 had for attachments.
-    private static let formerTable = "inet selvage_legs"
 
     package var isEmpty: Bool { packets.chains.isEmpty && frames.chains.isEmpty }
     private var tables: [(name: String, content: Table)] {
@@ -56,7 +54,7 @@ package struct RuleSet: Sendable, Equatable {
     package func script(after old: RuleSet?) -> String {
         // Adding a table first makes it, if it is gone.
         func deletion(_ table: String) -> [String] { ["add table \(table)", "delete table \(table)"] }
-        var lines = old == nil ? deletion(Self.formerTable) : []
+        var lines: [String] = []
         let oldTables = old?.tables
         for (place, (name, table)) in tables.enumerated() {
             let before = oldTables?[place].content

@@ -54,7 +54,6 @@ package struct DHCPv6Message: Sendable, Equatable {
     package enum Status: UInt16, Sendable {
         case success = 0
         case noAddresses = 2
-        case noBinding = 3
         case notOnLink = 4
         case noPrefixes = 6
     }

@@ -255,7 +255,6 @@ extension FlowKey {
 
 /// Flags of a tunnel header, one for each `OVS_TUNNEL_KEY_ATTR_*` flag that Selvage uses.
 public enum TunnelFlags {
-    public static let dontFragment: UInt16 = 1
     /// Outer checksum present or wanted.
     public static let checksum: UInt16 = 2
     /// The header carries a key.

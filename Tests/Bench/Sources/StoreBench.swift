@@ -114,7 +114,7 @@ struct StoreCommand: AsyncParsableCommand {
         let port = StoreCommand.port(member)
         var configuration = Replica.Configuration(
             directory: path, identity: identity, listen: ("127.0.0.1", port), address: "127.0.0.1:\(port)",
-            program: "bench",
+            program: "0.8.0",
             credentials: try PeerCredentials(
                 certificate: certificate, key: key, authorities: [authority.certificate]))
         configuration.bootstrap = [

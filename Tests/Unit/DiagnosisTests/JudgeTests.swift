@@ -139,10 +139,8 @@ struct JudgeTests {
             ])
     }
 
-    @Test func `a silent node is a problem even if no path explains it, an older one isn't`() {
+    @Test func `a silent node is a problem even if no path explains it`() {
         var examination = cluster(of: 1)
-        examination.absences = [Absence("n2", .older(version: "0.3.0"))]
-        #expect(examination.lines == ["unchecked node n2: it runs 0.3.0, which lacks selvage doctor"])
         examination.absences = [Absence("n2", .silent(reason: "timeout"))]
         #expect(!examination.report.isHealthy)
     }

@@ -60,13 +60,11 @@ struct ProbeTests {
         #expect(search(full: 1500, limit: 1400) { $0 % 4 != 3 }.size == 1400)
     }
 
-    @Test func `dates, versions and tables of sockets are read`() {
+    @Test func `dates and tables of sockets are read`() {
         #expect(HostTexts.seconds(ofHTTPDate: "Sun, 06 Nov 1994 08:49:37 GMT") == 784_111_777)
         #expect(HostTexts.seconds(ofHTTPDate: "Tue, 29 Feb 2000 00:00:00 GMT") == 951_782_400)
         #expect(HostTexts.seconds(ofHTTPDate: "yesterday") == nil)
         #expect(HostTexts.seconds(ofHTTPDate: "Sun, 06 Nov 1994 08:49:37 CET") == nil)
-        #expect(
-            ["0.2.0", "0.3.9", "0.4.0", "0.10.0", "1.0.0", ""].filter(HostTexts.lacksDoctor) == ["0.2.0", "0.3.9"])
         let table = """
               sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt   uid  timeout inode
                0: 00000000:1CFC 00000000:0000 0A 00000000:00000000 00:00000000 00000000     0        0 41 1

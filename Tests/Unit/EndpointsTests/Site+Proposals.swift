@@ -19,7 +19,7 @@ extension Site {
 
     func start(_ name: String, on bridge: String = "lan", security: Set<String> = []) async throws {
         try await edit(for: nil) { edit in
-            var request = InterfaceRequest.blank.fitted(toFormat: WorkloadSettings.format)
+            var request = InterfaceRequest.blank
             request.bridge = "shop/\(bridge)"
             request.name = name
             request.owner = "cni"

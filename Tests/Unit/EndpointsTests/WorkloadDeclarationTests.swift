@@ -46,7 +46,7 @@ private struct Workload {
         try await site.edit(for: nil) { edit in
             let bridge = DevicePath(tenant: "shop", name: "lan")
             if isGuest { return try GuestPorts(host: host).perform(.connect(plugged, bridge), in: &edit) }
-            var request = InterfaceRequest.blank.fitted(toFormat: WorkloadSettings.format)
+            var request = InterfaceRequest.blank
             request.bridge = "\(bridge)"
             request.name = name
             request.owner = "cni"

@@ -104,7 +104,7 @@ struct LifecycleTests {
         func apply(_ json: Value, services: String) throws -> (changes: Int, problems: [String]) {
             var edit = TopologyEdit(topology)
             let problems = try ChartValues(["data": ["values.json": json]]).apply(
-                to: &edit, serviceNetworks: [services], nodeAddresses: node.addresses, format: 14)
+                to: &edit, serviceNetworks: [services], nodeAddresses: node.addresses)
             topology = edit.topology
             return (edit.changed.count, problems.map(\.object))
         }
@@ -128,8 +128,7 @@ struct LifecycleTests {
             var edit = TopologyEdit(topology)
             let json = Value.string(#"{"podNetworks":["10.244.0.0/16"]\#(values)}"#)
             _ = try ChartValues(["data": ["values.json": json]]).apply(
-                to: &edit, serviceNetworks: ["10.96.0.0/16"], nodeAddresses: [], format: Transaction.format,
-                underlayMTU: detected)
+                to: &edit, serviceNetworks: ["10.96.0.0/16"], nodeAddresses: [], underlayMTU: detected)
             topology = edit.topology
             return topology.zones["default"]?.underlayMTU
         }
@@ -138,15 +137,13 @@ struct LifecycleTests {
         #expect(try mtu(#","mtu":1400"#, detected: 9000) == 1400)
     }
 
-    @Test func newValuesWaitForTheEndOfAnUpgrade() throws {
+    @Test func valuesRestrictWorkersAndRouteNetworks() throws {
         let json: Value = #"{"podNetworks":["10.244.0.0/16"],"restrictWorkers":true,"routedNetworks":["10.9.0.0/16"]}"#
-        for (format, waiting) in [(14, ["routedNetworks", "restrictWorkers"]), (Transaction.format, [])] {
-            var edit = TopologyEdit(Topology())
-            let problems = try ChartValues(["data": ["values.json": json]]).apply(
-                to: &edit, serviceNetworks: ["10.96.0.0/16"], nodeAddresses: node.addresses, format: format)
-            let settings = try #require(edit.topology.kubernetesCluster(of: "kubernetes")).settings
-            #expect(problems.map(\.object) == waiting)
-            #expect(settings.hasDedicatedHosts == waiting.isEmpty && settings.restrictsLearners == waiting.isEmpty)
-        }
+        var edit = TopologyEdit(Topology())
+        let problems = try ChartValues(["data": ["values.json": json]]).apply(
+            to: &edit, serviceNetworks: ["10.96.0.0/16"], nodeAddresses: node.addresses)
+        let settings = try #require(edit.topology.kubernetesCluster(of: "kubernetes")).settings
+        #expect(problems.isEmpty && settings.hasDedicatedHosts && settings.restrictsLearners)
+        #expect(settings.routedNetworks.map(\.description) == ["10.9.0.0/16"])
     }
 }

@@ -71,15 +71,10 @@ struct HintTests {
         #expect(pool.locality == .require && TopologyObject(pool).commandFormat < Pool.preferencesFormat)
     }
 
-    @Test mutating func `hints wait for the end of an upgrade, and the same node is preferred meanwhile`() throws {
+    @Test mutating func `hints for the same node are stored with the hosts' zones`() throws {
         try serve("trafficDistribution: PreferSameNode,")
-        cluster.translator.format = Pool.preferencesFormat - 1
-        let before = try pool(endpoint("10.244.0.5", zone: "west", node: "n1"))
-        #expect(before.locality == .prefer && TopologyObject(before).commandFormat < Pool.preferencesFormat)
-        #expect(cluster.warnings.count == 1)
-        cluster.translator.format = Pool.preferencesFormat
-        let after = try settledPool()
-        #expect(after.members.map(\.forHosts) == [["n1"]] && after.hostZones == ["n1": "west"])
+        let stored = try pool(endpoint("10.244.0.5", zone: "west", node: "n1"))
+        #expect(stored.members.map(\.forHosts) == [["n1"]] && stored.hostZones == ["n1": "west"])
     }
 
     @Test mutating func `hints that would exceed a transaction are ignored with a warning`() throws {

@@ -134,13 +134,9 @@ import Wire
         #expect(cluster.topology == before)
     }
 
-    @Test func `cluster policies wait for the end of an upgrade, and no quota stops them`() throws {
+    @Test func `no quota stops cluster policies`() throws {
         var cluster = try threePods()
-        cluster.translator.format = DomainPattern.format - 1
         try cluster.set(.clusterPolicy, "guard", Self.guardX)
-        try cluster.settle()
-        #expect(closedPods(cluster) == [] && cluster.warnings.contains { $0.contains("cluster upgrade") })
-        cluster.translator.format = DomainPattern.format
         cluster.refuses = { $0.kind == PortGroup.kind || $0.ownName.hasPrefix("kubernetes_") }
         try cluster.settle()
         #expect(closedPods(cluster) == ["x.a", "x.b"])

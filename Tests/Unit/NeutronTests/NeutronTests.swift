@@ -36,14 +36,12 @@ import Topology
         return 201
     }
 
-    /// Returns the refusals.
+    /// Makes a collection equal to `items`, and returns the refusals. The mirror changes only resources that are named by id.
     private mutating func mirror(_ collection: String, _ items: Value) throws -> Value {
-        try call(
-            "PUT", "mirror",
-            [
-                "serial": call("GET", "mirror"),
-                "scopes": [["collection": .string(collection), "filter": [:], "items": items]],
-            ])
+        let stored = try call("GET", "v2.0/\(collection)").items
+        let ids = Value.array((stored + items.items).compactMap { $0["id"] })
+        let scope: Value = ["collection": .string(collection), "filter": ["id": ids], "items": items]
+        return try call("POST", "mirror", ["scopes": [scope]])
     }
 
     private var objects: [TopologyObject] {
@@ -101,12 +99,11 @@ import Topology
         #expect(copy.objects.isEmpty, note)
     }
 
-    @Test mutating func `one bad resource doesn't hold up a mirror, and a stale one is refused`() throws {
+    @Test mutating func `one bad resource doesn't hold up a mirror`() throws {
         let ids = (1...5).map { Value.string("7f7e8a30-1111-4222-8333-00000000000\($0)") }
         let refused = try mirror(
             "networks", .array(ids.map { ["id": $0, "provider:physical_network": $0 == ids[2] ? "no/bridge" : .null] }))
         #expect(refused.members.map(\.name) == [ids[2]] && topology.bridges.count == 4)
-        #expect(throws: NeutronError.self) { try call("PUT", "mirror", ["serial": "0", "scopes": []]) }
         #expect(status("network", [:], as: "a") == 409)
     }
 

@@ -146,13 +146,6 @@ struct AnnouncementPolicyTests {
         #expect(host.run(100, up, up) + host.run(100, asked, asked) == ["steppingBack", "steppingBack"])
     }
 
-    @Test func `a node of an earlier version is presumed to announce if it may have a tunnel`() {
-        var host = announcing
-        let old = Peer(isVoter: true, tunnel: .down, contact: .answers(nil))
-        #expect(host.run(5000, old) == ["announcing"])
-        #expect(host.run(5000, old, old) == ["steppingBack", "lastResort"])
-    }
-
     // MARK: - All hosts together
 
     /// A cluster with lasting mishaps. Nodes are numbers.

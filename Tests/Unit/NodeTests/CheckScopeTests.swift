@@ -47,7 +47,7 @@ struct CheckScopeTests {
         let away = beside(.unknown, .stopped)
         let steps = [
             (away, 0), (away, 1), (beside(.up), 2), (away, 3), (away, 5), (away, 13),
-            (beside(.unknown, .answers(nil)), 14),
+            (beside(.unknown, .answers(Standing(hasLeader: true, hasTunnel: true, uplinks: []))), 14),
         ]
         let found = steps.map { view, time in hosts.update(view, now: UInt64(time) * second) }
         #expect(found.map(\.all) == [[], [], [], [], ["h2"], ["h2"], []])
@@ -69,6 +69,5 @@ struct CheckScopeTests {
         let standing = Standing(hasLeader: true, hasTunnel: false, uplinks: [])
         #expect(!scope.includes(memberOn: "h2", own: "h1", beside(.down, .answers(standing))))
         #expect(scope.includes(memberOn: "h2", own: "h1", beside(.down, .silent)))
-        #expect(scope.includes(memberOn: "h2", own: "h1", beside(.down, .answers(nil))), "an earlier version")
     }
 }

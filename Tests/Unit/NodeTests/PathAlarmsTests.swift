@@ -54,7 +54,6 @@ import Wire
         #expect(text(nil).isEmpty && text(.silent, state: .down).isEmpty)
         #expect(text(.inbound).contains("over TLS: open UDP 7420 on this host"))
         #expect(text(.outbound).contains("open UDP 7520 on h2"))
-        #expect(text(.inbound, .refused).contains("may fail"))
         #expect(text(.inbound, hasSecret: false).contains("this node lacks the secret"))
         #expect(text(.inbound, .taken(hasSecret: false)).contains("h2 lacks the secret"))
         #expect(text(.silent).contains("open UDP and TCP 7420"))

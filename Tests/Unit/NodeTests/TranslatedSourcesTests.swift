@@ -53,11 +53,9 @@ struct TranslatedSourcesTests {
             """)
         var view = ClusterView()
         view.translated = ["h3": outside, "gone": IPv4Address(bits: 9)]
-        func sources() -> [String]? { view.tunnelSources(at: "h1", in: topology)?.sorted().map(\.description) }
+        func sources() -> [String] { view.tunnelSources(at: "h1", in: topology).sorted().map(\.description) }
         #expect(sources() == ["192.0.2.2", "192.0.2.3", "198.51.100.1", "203.0.113.2"])
         view.removed = ["h3"]
         #expect(sources() == ["192.0.2.2", "203.0.113.2"])
-        view.isLearning = true
-        #expect(sources() == nil)
     }
 }

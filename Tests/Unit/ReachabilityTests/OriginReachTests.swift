@@ -60,7 +60,7 @@ import Wire
     }
 
     private func lines(_ rows: [Opening]) -> [String] {
-        rows.map { ([$0.from.summary ?? "", $0.to.summary ?? ""] + $0.services + $0.rules).joined(separator: " | ") }
+        rows.map { ([$0.from.summary, $0.to.summary] + $0.services + $0.rules).joined(separator: " | ") }
     }
 
     @Test(arguments: ["service:n1/s1", "svc:n1/s1", "service/n1/s1", "n1/s1", "k/n1/s1", "k/svc:n1/s1", "k/svc/n1/s1"])

@@ -40,10 +40,21 @@ extension Alarm.Kind {
             * **Impact:** The node stays out of elections until it has caught up or reached all other voters, and may \
             restart itself once. A sole voter with a damaged log loses the changes that weren't yet in `state.db`, and \
             shows the alarm for an hour.
-            * **Action:** Start the other voters and wait. If the Raft leader runs a Selvage version older than 0.4, \
-            waiting may not be enough: change leaders with `selvage cluster transfer`. If the other voters are \
+            * **Action:** Start the other voters and wait. If the other voters are \
             permanently lost, run `selvage cluster recover` on the node with the longest log. On a sole voter, check \
             the disk and apply your manifests again.
+            """
+        case .oldFormat:
+            """
+            * **Cause:** The cluster's data is in the format of a release before 0.7.0, and isn't migrated yet. A voter \
+            migrates the data as soon as every node has started with version 0.7.0 or later. The voter first saves \
+            `snapshots/before-migration.snap` in its data directory.
+            * **Impact:** Hosts keep forwarding, but nodes refuse connections from versions before 0.7.0. Changes that need a \
+            newer format are refused, which can include `selvage apply` and new containers. Changes of Kubernetes resources, \
+            including network policies, take effect only after the migration.
+            * **Action:** [Install the new version](../how-to/upgrade-old-cluster.md) on the hosts that the alarm names, \
+            and start their nodes. If a node is permanently lost, run `selvage cluster remove`. If the snapshot can't be saved, free some \
+            space, or migrate without a snapshot by running `selvage cluster upgrade`.
             """
         case .clone:
             """

@@ -124,12 +124,8 @@ import Wire
     }
 
     @Test func `a version tells which commands it knows`() {
-        #expect(Transaction.format(ofVersion: "0.2.0") == 2)
-        #expect(Transaction.format(ofVersion: "0.3.0") == 4)
-        #expect(Transaction.format(ofVersion: "0.4.0") == 9)
-        #expect(Transaction.format(ofVersion: "0.5.0") == 14)
-        #expect(Transaction.format(ofVersion: "0.6.0") == 15)
-        #expect(Transaction.format(ofVersion: "1.0") == Transaction.format)
-        #expect(Transaction.format(ofVersion: "") == 2)
+        #expect(Transaction.format(ofVersion: "0.7.0") == 16)
+        for version in ["0.10.0", "1.0"] { #expect(Transaction.format(ofVersion: version) == Transaction.format) }
+        for version in ["0.2.0", "0.6.9", ""] { #expect(Transaction.format(ofVersion: version) == nil) }
     }
 }

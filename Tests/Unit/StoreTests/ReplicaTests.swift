@@ -229,7 +229,7 @@ import Topology
         _ = try await cluster[1].submit([bridge("b")])
         var configuration = Replica.Configuration(
             directory: copy, identity: cluster.identity(2), listen: ("127.0.0.1", cluster.port(9)),
-            address: "127.0.0.1:\(cluster.port(9))", program: "test", credentials: try cluster.credentials(2))
+            address: "127.0.0.1:\(cluster.port(9))", program: "0.8.0", credentials: try cluster.credentials(2))
         configuration.peers = [NodeID(1): ("127.0.0.1", cluster.port(1))]
         configuration.outdatedStart = OutdatedStart(refusal: "has already run start 9")
         let replica = try Replica(configuration, log: cluster.log.logger("copy"))

@@ -79,10 +79,10 @@ final class TestCluster: Sendable {
     }
 
     @discardableResult
-    func start(_ node: UInt64, options: RaftOptions? = nil) async throws -> Replica {
+    func start(_ node: UInt64, options: RaftOptions? = nil, version: String = "0.8.0") async throws -> Replica {
         var configuration = Replica.Configuration(
             directory: path(node), identity: identity(node), listen: ("127.0.0.1", port(node)),
-            address: "127.0.0.1:\(port(node))", program: "test", credentials: try credentials(node))
+            address: "127.0.0.1:\(port(node))", program: version, credentials: try credentials(node))
         configuration.bootstrap = [
             .setCluster(ClusterRecord(id: id, name: "test")), .putNode(record(node)),
             .put(.zone(TunnelZone(name: "default", encapsulation: .gre))),

@@ -16,7 +16,7 @@ import enum Topology.Attachment
     }
 
     /// The topology after `apply` of a drawing that names a binding, or none.
-    private func apply(_ binding: RunningState.Binding?, to topology: Topology, isRecorded: Bool = true) -> Topology {
+    private func apply(_ binding: RunningState.Binding?, to topology: Topology) -> Topology {
         var wanted = Topology()
         wanted.bridges[path.device] = Bridge(path: path.device)
         var port = Port(path: path, kind: .bridge)
@@ -25,8 +25,7 @@ import enum Topology.Attachment
         running.bindings[path] = binding
         if case .bound(let host, let interface)? = binding { port.attachment = bound(host, interface) }
         wanted.ports[path] = port
-        let plan = Plan(
-            from: topology, to: wanted, tenants: ["t"], others: [], running: running, isRecorded: isRecorded)
+        let plan = Plan(from: topology, to: wanted, tenants: ["t"], others: [], running: running)
         var result = topology
         for item in plan.items { result[item.key] = item.object }
         return result
@@ -50,15 +49,6 @@ import enum Topology.Attachment
         topology = apply(.bound(host: "n1", interface: "tap1"), to: topology)
         #expect(topology.ports[path]?.attachment == bound("n1", "tap1"))
         #expect(apply(.unbound, to: topology).ports[path]?.attachment == Attachment.none)
-    }
-
-    @Test func `before an upgrade is finished nothing is recorded, and what is named takes effect`() {
-        let named = RunningState.Binding.bound(host: "n2", interface: "tap1")
-        var topology = apply(named, to: Topology(), isRecorded: false)
-        #expect(topology.ports[path]?.appliedBinding == nil)
-        topology.ports[path]?.attachment = bound("n3", "tap1")
-        #expect(apply(named, to: topology, isRecorded: false).ports[path]?.attachment == bound("n2", "tap1"))
-        #expect(apply(nil, to: topology, isRecorded: false).ports[path]?.attachment == bound("n3", "tap1"))
     }
 
     @Test func `only recording what was applied is no visible change`() {

@@ -55,7 +55,7 @@ extension HostSummary {
 
     private static func troubles(in status: StatusAnswer) -> [Trouble] {
         let hosts = [status.host]
-        let alarms = status.alarms ?? []
+        let alarms = status.alarms
         var found = alarms.map { alarm in
             let tenant = Alarm.Kind(rawValue: alarm.kind)?.tenant(of: alarm.subject)
             return Trouble(hosts: hosts, tenant: tenant, cause: alarm.cause, remedy: alarm.remedy)

@@ -50,7 +50,7 @@ extension OverviewAnswer {
             hosts.append(
                 HostRow(
                     name: name, datapath: host.datapath, ports: host.ports, tunnels: host.tunnels.count,
-                    encryptedTunnels: host.tunnels.count { $0.encrypted == true },
+                    encryptedTunnels: host.tunnels.count(where: \.encrypted),
                     unreached: host.tunnels.filter { $0.state != "up" }.map(\.host), isDrained: topology.isDrained(name)
                 ))
         }
@@ -65,7 +65,7 @@ extension OverviewAnswer {
             if viewer == nil, states.silent.contains(host) {
                 return Trouble(
                     hosts: [], cause: "the node on \(host) isn't responding",
-                    remedy: "on \(host), run: selvage doctor; or upgrade it, if it is older than 0.4.0")
+                    remedy: "on \(host), run: selvage doctor")
             }
             guard
                 topology.ports.bound(to: host).values.joined().contains(where: {

@@ -80,7 +80,7 @@ struct GroupProposal {
         guard let impact else { return [] }
         let lists = [("Opens", impact.opens), ("Closes", impact.closes)].flatMap { verb, openings -> [String] in
             let lines = openings.prefix(Self.maxListedOpenings).map { opening in
-                "\(verb) \(opening.from.summary ?? "") -> \(opening.to.summary ?? ""): \(opening.traffic)"
+                "\(verb) \(opening.from.summary) -> \(opening.to.summary): \(opening.traffic)"
             }
             let more = openings.count - lines.count
             return openings.isEmpty ? ["\(verb) nothing."] : lines + (more > 0 ? ["\(verb) \(more) more paths."] : [])

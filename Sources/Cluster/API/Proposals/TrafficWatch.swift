@@ -68,9 +68,6 @@ struct TrafficWatch {
             }
             for session in sessions.values { await session.end() }
             sessions = [:]
-            if waiting.isEmpty { return }
-            // A node of an earlier version ends a capture only when its lease does.
-            try await Task.sleep(for: .nanoseconds(Captures.leaseNanoseconds) + .seconds(2))
             try await startTurn()
         }
     }

@@ -58,8 +58,7 @@ package enum Questions {
     ) {
         let trace = try Tracer(agent: $0.agent, node: $0, findsFlow: $1["flow"] != "false").trace(
             port: $1["port"] ?? "", packet: $1["packet"] ?? "")
-        // Nodes of 0.5.0 send no viewer, and add the origins themselves.
-        guard let viewer = $1["viewer"] else { return trace }
+        let viewer = $1["viewer"]
         return trace.limited(to: viewer == TraceAnswer.operatorViewer ? nil : viewer).explained(in: $0.agent.topology)
     }
     static let metrics = NodeQuestion(
@@ -218,7 +217,7 @@ package struct NodeQuestion<Answer: Codable & Sendable>: AnyQuestion {
         return try await answer(arguments, on: node.reports) { $0 }
     }
 
-    /// Asks all nodes. `silent` has those that are down or too old.
+    /// Asks all nodes. `silent` has those that don't respond.
     func askAll(_ node: any NodeInterface, _ arguments: @escaping @Sendable (_ host: String) -> [String: String?])
         async throws -> (answers: [(host: String, answer: Answer)], silent: [String])
     {

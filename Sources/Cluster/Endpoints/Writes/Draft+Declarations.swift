@@ -24,7 +24,7 @@ extension Draft {
                 $0?.workloads.isEmpty == false
             }
         }
-        guard state.format >= WorkloadSettings.format, !(edited.isEmpty && bridges.isEmpty) else { return }
+        if edited.isEmpty, bridges.isEmpty { return }
 
         var edit = TopologyEdit(applied(to: topology))
         for (old, new) in edited {
@@ -53,13 +53,7 @@ extension Draft {
                     "warning: the interface of \(new.path) keeps its old address, so restart the container now")
             }
             let loss = new.guest == nil ? "is lost when the container restarts" : "isn't exported"
-            if state.format < WorkloadSettings.format, old.value(.manifest) != new.value(.manifest),
-                old.host == new.host
-            {
-                notes.append("warning: this change of \(new.path) \(loss); selvage cluster upgrade fixes that")
-            } else {
-                notes += new.undeclarableChanges(from: old).map { "warning: \($0) of \(new.path) \(loss)" }
-            }
+            notes += new.undeclarableChanges(from: old).map { "warning: \($0) of \(new.path) \(loss)" }
         }
     }
 }

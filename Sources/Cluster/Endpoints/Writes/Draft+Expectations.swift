@@ -47,7 +47,6 @@ extension Draft {
 
     /// Makes the change conflict with any concurrent change of some tenants.
     package mutating func pin(tenants: Set<String>) {
-        guard state.format >= Transaction.tenantPinFormat else { return bounds.append(.topology(topology.revision)) }
         bounds += tenants.sorted().map { .tenant($0, fingerprint: state.tenants[$0].fingerprint) }
     }
 

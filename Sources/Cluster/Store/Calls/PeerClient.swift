@@ -28,7 +28,7 @@ package struct PeerClient: Sendable {
     package func call<Request, Response>(
         _ node: NodeID, _ call: PeerCall<Request, Response>, _ request: Request, timeout: Duration? = nil
     ) async throws -> Response {
-        // The other node checks this too, but its refusal couldn't be told from that of an older version.
+        // The other node checks this too, but its refusal would arrive as a remote error, without a remedy.
         if call.access != .members { try call.access.check(ownRole()) }
         let reply = try await send(node, call.number, call.request.encode(request), timeout ?? call.timeout)
         do { return try call.response.decode(reply) } catch {

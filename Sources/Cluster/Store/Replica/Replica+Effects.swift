@@ -56,12 +56,6 @@ extension Replica {
 
     /// A leader announces urgent commits by heartbeats. The same answer again within a tick would tell it nothing.
     private func send(_ message: Message) {
-        // An older leader would log it as malformed.
-        if case .received = message.body, format < MessageCodec.receivedFormat,
-            transport.listener.program(of: message.to) != configuration.program
-        {
-            return
-        }
         if case .heartbeatAnswer = message.body {
             let now = NIODeadline.now()
             if let last = lastHeartbeatAnswer, last.message == message, now - last.sent < TickClock.tick { return }

@@ -103,10 +103,7 @@ extension Replica {
             the disk of \(name) is older than what it has acknowledged, so the node doesn't count toward the \
             quorum until it has caught up
             """
-        if raft.status.leader != nil {
-            return Alarm(
-                .rollback, cause, remedy: "wait; if the leader's version is older than 0.4: selvage cluster transfer")
-        }
+        if raft.status.leader != nil { return Alarm(.rollback, cause, remedy: "wait; it catches up automatically") }
         let missing = raft.unheardVoters.map(transport.name(of:)).joined(separator: ", ")
         return Alarm(
             .rollback, cause,
@@ -132,10 +129,9 @@ extension Replica {
     /// The leader's findings, with what this node knows better of itself.
     var shortfalls: [Shortfall] {
         var own = ownShortfall
-        // A leader of this version checks its voters in every round.
+        // A leader checks its voters in every round.
         if own == nil, let leader = raft.status.leader, leader != id, leader == watch.leader,
-            watch.missedChecks >= MemberWatch.unansweredRounds,
-            transport.listener.program(of: leader) == configuration.program
+            watch.missedChecks >= MemberWatch.unansweredRounds
         {
             own = MemberWatch.unanswered(id, name: name, leader: transport.name(of: leader))
         }
@@ -167,11 +163,8 @@ extension Replica {
 
     private func check(_ member: NodeID, _ request: [UInt8]) {
         transport.request(member, method: MemberCheck.method, request, timeout: .seconds(5)).whenComplete { [self] in
-            switch $0 {
-            case .success(let bytes): watch.members?.answered(member, own: (try? MemberCheck.decode(bytes))?.first)
-            case .failure(StoreRefusal.remote): watch.members?.answered(member, own: nil)
-            case .failure: break
-            }
+            guard case .success(let bytes) = $0 else { return }
+            watch.members?.answered(member, own: (try? MemberCheck.decode(bytes))?.first)
         }
     }
 

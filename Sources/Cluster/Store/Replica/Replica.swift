@@ -163,7 +163,7 @@ package final class Replica: @unchecked Sendable {  // mutable state is confined
         transport.changeAddresses { $0.configured = configuration.peers }
         transport.isStartStored = { [logWriter] in logWriter.isStartStored }
         stateApplier = try StateApplier(files)
-        snapshots = try SnapshotTransfers(directory: configuration.directory)
+        snapshots = try SnapshotTransfers()
     }
 
     /// Starts listening and joins the consensus.

@@ -14,7 +14,7 @@ package struct Shortfall: Sendable, Equatable {
 /// A request that a leader sends to its members each second, and their answer. The request has the leader's findings; the
 /// answer has the member's own trouble, if any.
 enum MemberCheck {
-    /// The method of the request. Nodes before 0.4 answer with a failure, which still shows that the request arrived.
+    /// The method of the request.
     static let method: UInt8 = 40
     /// Least length of both, bytes. It takes a packet of full size, which heartbeats don't.
     static let paddedBytes = 2000

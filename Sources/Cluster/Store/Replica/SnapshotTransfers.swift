@@ -9,11 +9,7 @@ final class SnapshotTransfers: Sendable {
     private let outgoing = Mutex<(info: SnapshotInfo, bytes: [UInt8])?>(nil)
     private let incoming = Mutex<[UInt8]>([])
 
-    init(directory: String) throws(SystemError) {
-        thread = try SerialThread("sel-snapshot")
-        // Files that versions before 0.4 leave.
-        for name in ["outgoing.snap", "incoming.snap"] { Files.remove(directory + "/" + name) }
-    }
+    init() throws(SystemError) { thread = try SerialThread("sel-snapshot") }
 
     /// Makes a snapshot of a state. Reuses the last one if the log still has the entries after it.
     func open(_ state: ClusterState, first: LogIndex, done: @escaping @Sendable (SnapshotInfo) -> Void) {

@@ -197,7 +197,7 @@ extension ClusterState {
         var problems = Array(topology.problems(after: difference, isUndo: change.isUndo).prefix(Self.problemLimit))
         // Every node stores the refusal, and a remedy may list all networks of a router.
         for index in problems.indices
-        where format >= Transaction.tenantPinFormat && problems[index].remedy.utf8.count > 4096 {
+        where shortensRemedies && problems[index].remedy.utf8.count > 4096 {
             problems[index].remedy = String(decoding: problems[index].remedy.utf8.prefix(4096), as: UTF8.self) + "..."
         }
         return problems.isEmpty ? nil : .failed(.invalid, problems)
@@ -335,7 +335,7 @@ extension ClusterState {
     }
 
     private mutating func takeTunnelKey() -> UInt32? {
-        let last = TunnelKeys.last(inFormat: format)
+        let last = lastTunnelKey
         let span = Int(last - TunnelKeys.first) + 1
         guard takenTunnelKeys.count < span else { return nil }
         while true {

@@ -58,16 +58,14 @@ extension ClusterState {
 
     /// Adds a transaction that has succeeded to the history.
     mutating func record(_ transaction: Transaction, _ change: Change, _ applied: inout Applied) {
-        guard format >= ChangeLog.format else { return }
+        guard keepsHistory else { return }
         let events = change.before == nil ? [] : transaction.operations.compactMap { event(of: $0, change) }
         if events.isEmpty, change.objects.all.isEmpty { return }
 
-        let objects =
-            format >= ObjectChange.differencesFormat
-            ? change.objects.all.map(\.reducedToDifference) : change.objects.all
+        let objects = storesDifferences ? change.objects.all.map(\.reducedToDifference) : change.objects.all
         let record = ChangeRecord(
             transaction, at: applied.position.index, objects, events: events,
-            isByTenant: format >= Transaction.tenantPinFormat && isTenant(transaction.caller))
+            isByTenant: marksTenantChanges && isTenant(transaction.caller))
         let dropped = changeLog.add(record, keeping: Array(trials.keys))
         applied.rows += ([record.revision] + dropped).map(RowKey.change)
     }

@@ -201,16 +201,14 @@ extension ClusterState {
             return refuse(
                 "was already used by " + (token.isReusable ? "\(token.uses) nodes" : "node \(token.usedBy[0])"))
         }
-        // A member that has started is never replaced. Logs of older formats lack this check, and must replay unchanged.
-        if format >= Transaction.reusableTokenFormat, let known = nodes[node.id], known.epoch > 0 {
+        if protectsStartedNodes, let known = nodes[node.id], known.epoch > 0 {
             return .failed(
                 .refused,
                 [Problem(node.name, "has the ID of node \(known.name)", remedy: "wipe its directory and join again")])
         }
         if removed[node.id] != nil { return wasRemoved(node) }
         if let problem = nameProblem(node) { return problem }
-        // Skipped for the base format: logs of the first versions hold nodes with older formats, and must replay unchanged.
-        if format > Transaction.baseFormat, node.format < format {
+        if checksFormatOfJoiningNodes, node.format < format {
             return .failed(
                 .refused,
                 [

@@ -40,7 +40,7 @@ extension ClusterState {
         -> Refusal?
     {
         // In another node's session, a command would pass for that node's next one, which would then be skipped.
-        if format >= ClusterSettings.format, !node.owns(session: transaction.session.client) { return .forbidden }
+        if !node.owns(session: transaction.session.client) { return .forbidden }
         var pins: [ObjectKey: UInt64] = [:]
         for case .revision(let key, let revision) in transaction.preconditions {
             // The worker has applied more of the log than this leader. It tries again.

@@ -10,36 +10,26 @@ package struct Transaction: Sendable, Equatable {
     /// that doesn't support it would have to stop.
     ///
     /// The declarations of kinds and fields raise it by their `since`.
-    package static let format = ObjectKind.all.reduce(TunnelKeys.recordsFormat) { max($0, $1.newestFormat) }
+    package static let format = ObjectKind.all.reduce(Migration.format) { max($0, $1.newestFormat) }
     /// The first format whose commands name their caller.
     package static let callerFormat: UInt8 = 5
     /// The first format with ``Precondition/tenant(_:fingerprint:)``.
     package static let tenantPinFormat: UInt8 = 10
     /// The first format with join tokens for several nodes.
     package static let reusableTokenFormat: UInt8 = 12
-    /// The format of version 0.3.0.
-    static let formatOfVersion3: UInt8 = 4
-    /// The format of version 0.4.0.
-    private static let formatOfVersion4: UInt8 = 9
-    /// The format of version 0.5.0.
-    private static let formatOfVersion5: UInt8 = 14
-    /// The format of version 0.6.0.
-    private static let formatOfVersion6: UInt8 = 15
     /// The first format with flow state keys.
-    package static let stateKeysFormat: UInt8 = 2
-    /// The format of a cluster before its first `selvage cluster upgrade`; the one of version 0.2.0.
+    fileprivate static let stateKeysFormat: UInt8 = 2
+    /// The format in which every log begins; the one of version 0.2.0.
     package static let baseFormat: UInt8 = 2
     private static let firstFormat: UInt8 = 1
 
-    /// The newest format that a program version supports. Newer versions than this one support at least this one's format.
-    package static func format(ofVersion version: String) -> UInt8 {
+    /// The newest format that a program version supports; `nil` if the version is too old to be in a cluster with this one.
+    /// Newer versions than this one support at least this one's format.
+    package static func format(ofVersion version: String) -> UInt8? {
         let parts = version.split(separator: ".").map { Int($0) ?? 0 }
         switch (parts.first ?? 0, parts.dropFirst().first ?? 0) {
-        case (0, ..<3): return baseFormat
-        case (0, 3): return formatOfVersion3
-        case (0, 4): return formatOfVersion4
-        case (0, 5): return formatOfVersion5
-        case (0, 6): return formatOfVersion6
+        case (0, ..<7): return nil
+        case (0, 7): return 16
         default: return format
         }
     }

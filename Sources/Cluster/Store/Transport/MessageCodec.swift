@@ -8,9 +8,6 @@ package enum MessageCodec {
     /// The version of the encoding. Nodes refuse messages of any other version.
     package static let version: UInt8 = 1
 
-    /// From this command format on, all nodes know ``Message/Body/received(_:commit:)``.
-    static let receivedFormat: UInt8 = 16
-
     private enum Kind: UInt8 {
         case preVote = 1
         case preVoteAnswer, vote, voteAnswer, append, appended, refused, heartbeat, heartbeatAnswer, chunk, chunkAnswer

@@ -41,7 +41,7 @@ enum PeerFrame: Sendable {
         var program: String
         /// The address where the sender listens, as `address:port`. The receiver uses it while it knows no other.
         var address: String
-        /// Whether the sender's disk has the number of this start. Versions before 0.4 don't start otherwise.
+        /// Whether the sender's disk has the number of this start.
         var isStored = true
         /// Whether this run has had no leader yet, so that the cluster's state can't have its number from it.
         var isFresh = false
@@ -58,10 +58,10 @@ enum PeerFrame: Sendable {
     struct Welcome: Sendable, Equatable {
         /// The reason for a refusal; empty if the sender is accepted.
         var refusal: String
-        /// The random number of the answering node's run; 0 from versions before 0.4.
-        var run: UInt64 = 0
-        /// The address that the connection came from; empty from versions before 0.5.
-        var source = ""
+        /// The random number of the answering node's run.
+        var run: UInt64
+        /// The address that the connection came from.
+        var source: String
     }
 
     func encode(into buffer: inout ByteBuffer) {
@@ -128,6 +128,7 @@ enum PeerFrame: Sendable {
             let (from, to) = (NodeID(try reader.number()), NodeID(try reader.number()))
             let (epoch, run) = (try reader.longCount(), try reader.number(UInt64.self))
             guard let lane = Lane(rawValue: try reader.number()) else { throw MalformedBytes("an unknown lane") }
+            // The oldest versions send no flags. Their hello must still decode, so that the refusal can name the remedy.
             self = .hello(
                 Hello(
                     cluster: cluster, from: from, to: to, epoch: epoch, run: run, lane: lane,
@@ -137,10 +138,7 @@ enum PeerFrame: Sendable {
             // A later version may add fields.
             return
         case 2:
-            self = .welcome(
-                Welcome(
-                    refusal: try reader.text(), run: reader.isAtEnd ? 0 : try reader.number(),
-                    source: reader.isAtEnd ? "" : try reader.text()))
+            self = .welcome(Welcome(refusal: try reader.text(), run: try reader.number(), source: try reader.text()))
             return
         case 3: self = .message(try reader.raw(reader.left))
         case 4: self = .proposal(number: try reader.number(), try reader.raw(reader.left))

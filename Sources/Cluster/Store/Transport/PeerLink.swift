@@ -57,7 +57,7 @@ final class PeerLink {
     /// The addresses that the other node sees the open connections come from.
     var observedSources: [String] { lanes.filter { $0.isReady }.map { $0.source } }
 
-    /// The run that answers at the node's address: `nil` without a connection, 0 if its version doesn't tell.
+    /// The run that answers at the node's address; `nil` without a connection.
     var resident: UInt64? { isConnected ? lanes[0].run : nil }
 
     func send(_ frame: PeerFrame, _ lane: PeerFrame.Lane) {

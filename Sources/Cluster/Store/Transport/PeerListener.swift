@@ -71,7 +71,7 @@ final class PeerListener: @unchecked Sendable {  // mutable state is confined to
     }
 
     /// Decides whether to accept a node. `answer` gets the reason for a refusal, or `nil`. Refused are other clusters, removed
-    /// nodes, copies and outdated starts. The ``StartLedger`` decides on the latter two.
+    /// nodes, old versions, copies and outdated starts. The ``StartLedger`` decides on the latter two.
     func admit(
         _ hello: PeerFrame.Hello, _ identity: PeerIdentity, source: String, _ answer: @escaping (String?) -> Void
     ) {
@@ -95,6 +95,10 @@ final class PeerListener: @unchecked Sendable {  // mutable state is confined to
             return answer(
                 PeerRefusal.removed.prefix
                     + "\(hello.from) was removed from this cluster; wipe its directory and join as a new node")
+        }
+        if Transaction.format(ofVersion: hello.program) == nil {
+            let reason = Migration.refusal(of: hello.program, by: transport.program)
+            return answer("\(reason): install version \(transport.program) on that host, and restart its node")
         }
         let start = StartLedger.Start(
             epoch: hello.epoch, run: hello.run, isStored: hello.isStored, isFresh: hello.isFresh, source: source,
@@ -125,9 +129,7 @@ final class PeerListener: @unchecked Sendable {  // mutable state is confined to
             return PeerRefusal.duplicateID.prefix
                 + "two hosts run as \(transport.name(of: id)), and the one at \(evidence.host ?? "its address") is "
                 + "accepted; on the other one: systemctl disable --now selvage"
-        case .outdated(let outdated):
-            return outdated.refusal
-                + "; version 0.4 or later catches up automatically, an older node must be removed and rejoin"
+        case .outdated(let outdated): return outdated.refusal + "; it restarts and catches up automatically"
         case .admit:
             for earlier in otherRuns(than: start, of: id) { earlier.close() }
             ledgers[id, default: StartLedger()].admit(start)

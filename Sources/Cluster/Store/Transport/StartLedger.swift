@@ -51,7 +51,7 @@ struct StartLedger {
             guard evidence.resident == start.run || isMoreAtHome else {
                 return .copy
             }
-        } else if let resident = evidence.resident, resident != 0, !isAtHome(start, evidence) {
+        } else if evidence.resident != nil, !isAtHome(start, evidence) {
             return .copy
         }
         let isRepeated = confirmed.map { $0.run != start.run && start.epoch <= $0.epoch } ?? false
@@ -69,7 +69,7 @@ struct StartLedger {
 
     /// Confirms the admitted run, if the evidence allows. Returns whether it is confirmed.
     mutating func confirm(_ evidence: Evidence) -> Bool {
-        guard let start = admitted, isAtHome(start, evidence) || evidence.resident == 0 else { return false }
+        guard let start = admitted, isAtHome(start, evidence) else { return false }
         confirmed = start
         if start.isStored { stored = max(stored, start.epoch) }
         return true

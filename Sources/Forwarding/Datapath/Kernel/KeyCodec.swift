@@ -51,7 +51,6 @@ enum OVS {
         static let ipv4Destination: UInt16 = 2
         static let tos: UInt16 = 3
         static let ttl: UInt16 = 4
-        static let dontFragment: UInt16 = 5
         static let checksum: UInt16 = 6
         static let sourcePort: UInt16 = 9
         static let destinationPort: UInt16 = 10

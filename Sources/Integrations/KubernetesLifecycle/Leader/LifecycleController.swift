@@ -175,11 +175,9 @@ package struct LifecycleController: Reconciler {
         let isNew = replica.state.topology.kubernetesCluster(of: ChartPod.tenant) == nil
         let mtu = isNew ? try await node.underlayMTU() : nil
         return try await write { draft in
-            let format = draft.state.format
-            return try draft.edit {
+            try draft.edit {
                 try values.apply(
-                    to: &$0, serviceNetworks: networks, nodeAddresses: nodes.flatMap(\.addresses), format: format,
-                    underlayMTU: mtu)
+                    to: &$0, serviceNetworks: networks, nodeAddresses: nodes.flatMap(\.addresses), underlayMTU: mtu)
             }
         }
     }

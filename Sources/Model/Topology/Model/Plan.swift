@@ -34,11 +34,10 @@ package struct Plan: Sendable, Equatable {
     ///   - tenants: the tenants to update; others are unchanged.
     ///   - others: the hosts and zones to update; none is deleted.
     ///   - running: the manifest's values for settings that commands change; `nil` overwrites these settings too.
-    ///   - isRecorded: whether the cluster can record the applied values.
     ///   - removes: whether to delete the tenants' devices and ports that aren't desired.
     package init(
         from current: Topology, to wanted: Topology, tenants: Set<String>, others: Set<ObjectKey>,
-        running: RunningState? = nil, isRecorded: Bool = true, removes: Bool = true
+        running: RunningState? = nil, removes: Bool = true
     ) {
         func isMeant(_ key: ObjectKey) -> Bool {
             if others.contains(key) { return true }
@@ -52,7 +51,7 @@ package struct Plan: Sendable, Equatable {
             after.assignedKey = before?.assignedKey ?? 0
             after.keepSecrets(of: before)
             if let old = before?.as(Expectations.self), old.claims == after.as(Expectations.self)?.claims { continue }
-            running?.merge(before, in: current, into: &after, isRecorded: isRecorded)
+            running?.merge(before, in: current, into: &after)
             if var port = after.as(Port.self), let old = before?.as(Port.self) {
                 port.keepMAC(of: old)
                 if old.originalName != nil { port.originalName = old.originalName }

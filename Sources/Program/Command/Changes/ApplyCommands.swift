@@ -33,10 +33,7 @@ struct ManifestOptions: ParsableArguments {
         let all = try ManifestFile.files(at: files + paths, skip: noteSkipped)
         let body = Array(try ManifestFile.text(joining: all).utf8)
         let name = all.count > 1 ? "the manifests" : all[0] == "-" ? "standard input" : all[0]
-        // Older nodes refuse parameters that they don't know. `keep` makes sure that none deletes for a merge.
-        let flags = [("merge", merge), ("keep", keep || merge)].filter(\.1).map {
-            ($0.0, "true")
-        }
+        let flags = [("merge", merge), ("keep", keep)].filter(\.1).map { ($0.0, "true") }
         return try await client.ask { client in
             let response = try await client.call(
                 "POST", "/v1/apply", query: query + flags + [("file", name)], body: body, type: "application/yaml")

@@ -66,10 +66,7 @@ struct EditorCommand: ReportingCommand {
     private func load() async throws -> (name: String, text: String) {
         let response = try await client.call(
             "GET", "/v1/export", query: [("kind", object.kind.name), ("name", object.name)])
-        guard let name = response.headers["selvage-name"] else {
-            throw Complaint("the node is too old for selvage edit: upgrade it")
-        }
-        return (name, String(decoding: response.body, as: UTF8.self))
+        return (response.headers["selvage-name"] ?? object.name, String(decoding: response.body, as: UTF8.self))
     }
 }
 

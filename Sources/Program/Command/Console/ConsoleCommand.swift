@@ -29,9 +29,8 @@ struct ConsoleCommand: ReportingCommand {
     private static let connectionLimit = 512
 
     func perform() async throws {
-        do { try await client.call("GET", "/v1/session") } catch let refusal as APIRefusal where refusal.status == 404 {
-            throw Complaint("the node is too old for the console: upgrade it")
-        }
+        // Fail now if the node or the credentials don't work.
+        try await client.call("GET", "/v1/session")
         let relay = ConsoleRelay(try client.clients())
         let server = try await listen(relay)
         let port = server.port ?? 0

@@ -31,10 +31,7 @@ struct ClientSettings {
 
     func setDefault(_ choice: ServerChoice) throws { try write(choice, to: defaultFile) }
 
-    /// Also stores the addresses. Without them, a command of version 0.4 would silently use the local node.
-    func setDefault(remote name: String) throws {
-        try setDefault(ServerChoice(remote: name, server: try remote(name).server))
-    }
+    func setDefault(remote name: String) throws { try setDefault(ServerChoice(remote: try remote(name).remote)) }
 
     func clearDefault() throws { if hasDefault { try FileManager.default.removeItem(atPath: defaultFile) } }
 

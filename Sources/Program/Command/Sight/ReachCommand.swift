@@ -53,7 +53,7 @@ extension Opening {
     /// Clients, servers and services.
     func cells(most: Int) -> [String] {
         func words(_ end: End, _ preposition: String) -> String {
-            (most > End.briefCount ? nil : end.summary) ?? end.words(preposition, most: most)
+            most > End.briefCount ? end.words(preposition, most: most) : end.summary
         }
         return [words(from, "as"), words(to, "at"), traffic]
     }

@@ -8,7 +8,7 @@ struct SecurityGroupPrinter {
     let client: ClientOptions
     let output: OutputOptions
 
-    /// The rules are shown even if the node is too old to report hits or members.
+    /// The rules are shown even if the node can't report hits or members.
     func show(_ object: Value, at path: DevicePath) async {
         let list = RuleListName(.securityGroup, path).description
         let counts: HostsAnswer<RuleAnswer>? = try? await client.value(

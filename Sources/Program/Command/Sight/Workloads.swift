@@ -6,11 +6,7 @@ extension ClientOptions {
     func workloads(_ filters: KeyValuePairs<String, (any CustomStringConvertible)?>) async throws
         -> TableAnswer<WorkloadAnswer>
     {
-        do {
-            return try await value("GET", "/v1/workloads", query: given(filters) + [("fresh", "true")])
-        } catch let refusal as APIRefusal where refusal.status == 404 {
-            throw Complaint("this node is too old to list workloads: upgrade it, or use selvage get ports")
-        }
+        try await value("GET", "/v1/workloads", query: given(filters) + [("fresh", "true")])
     }
 }
 

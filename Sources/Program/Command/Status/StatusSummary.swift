@@ -103,7 +103,7 @@ struct StatusSummary {
     }
 
     private var closedInterfaces: [String] {
-        let closed = answers.flatMap { status in (status.closed ?? []).map { (status.host, $0.interface) } }
+        let closed = answers.flatMap { status in status.closed.map { (status.host, $0.interface) } }
         return brevity.lines(closed, upTo: \.examples) {
             ["\($1) is isolated from the host until you run: selvage release \($0) \($1)"]
         }

@@ -28,7 +28,7 @@ struct Symptom {
 
     static func all(in status: StatusAnswer) -> [Symptom] {
         let hosts = [status.host]
-        var found = (status.alarms ?? []).map { alarm in
+        var found = status.alarms.map { alarm in
             let isOfPath = pathKinds.contains(alarm.kind) && !alarm.subject.isEmpty
             return Symptom(
                 key: isOfPath

@@ -112,9 +112,6 @@ struct RenumberingController: NodeService {
     private func changes(knownTo node: NodeID) async -> [String: HostAddresses]? {
         do {
             return try await rpc.call(node, PeerCalls.addresses, ()).filter(\.value.isValid)
-        } catch StoreRefusal.remote {
-            // A node of an earlier version runs, and keeps its addresses.
-            return [:]
         } catch {
             return error is StoreRefusal ? nil : [:]
         }

@@ -139,7 +139,7 @@ final class CertificateService: NodeService {
     private func recordKey() async throws {
         let (id, own) = (replica.id, [certificates.keyHash])
         guard replica.agreement.leader != nil,
-            replica.withState({ $0.format >= ClusterSettings.format && $0.nodeKeys[id] != own })
+            replica.withState({ $0.nodeKeys[id] != own })
         else { return }
         try await replica.write([.recordKeys(id, own)]).get()
     }
@@ -149,7 +149,6 @@ final class CertificateService: NodeService {
     private func nextKey() async throws -> PrivateKey {
         let new = try pendingKey.withLock { $0 } ?? PrivateKey()
         pendingKey.withLock { $0 = new }
-        guard replica.state.format >= ClusterSettings.format else { return new }
         let hashes = [certificates.keyHash, new.keyHash]
         if !isAuthorityExposed, replica.state.nodeKeys[replica.id] != hashes {
             _ = await replica.write([.recordKeys(replica.id, hashes)])

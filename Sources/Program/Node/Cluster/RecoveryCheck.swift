@@ -23,7 +23,7 @@ struct RecoveryCheck {
     let lost: Set<NodeID>
     /// The other nodes that respond at all.
     let responding: Set<NodeID>
-    /// Includes this node's. Versions before 0.7 give none.
+    /// Includes this node's.
     let standings: [NodeID: LogStanding]
 
     private var survivors: [NodeRecord] { nodes.filter { !lost.contains($0.id) } }
@@ -48,11 +48,6 @@ struct RecoveryCheck {
         }
         if case let alive = nodes.filter({ lost.contains($0.id) && responding.contains($0.id) }), !alive.isEmpty {
             return .refused("these nodes respond: \(Self.list(alive))", "name only nodes that are gone for good")
-        }
-        if case let older = uncompared.filter({ responding.contains($0.id) }), !older.isEmpty {
-            return .refused(
-                "these nodes are too old to report their logs: \(Self.list(older))",
-                "upgrade them; or compare selvage cluster status on all survivors, and use --force")
         }
         // Such a voter may have a longer log, or may itself have been recovered just before it went off.
         if case let missing = uncompared.filter({ members.isVoter($0.id) }), !missing.isEmpty {

@@ -30,14 +30,7 @@ struct RosterController: NodeService {
         }
         let known = roster.voters.compactMap { UInt64($0, radix: 16).map { NodeID($0) } }
         let proven = await Array(claimants).concurrentMap { await hasSecretCAKey($0) ? $0 : nil }.compactMap(\.self)
-        var rosters = Array(await rpc.callAll(known + proven, PeerCalls.roster, ()).values)
-        if !proven.isEmpty {
-            // Voters of version 0.6 have no roster.
-            var extended = roster
-            extended.voters.formUnion(proven.map(\.description))
-            extended.index = max(roster.index, replica.state.applied.index) &+ 1
-            rosters.append(extended)
-        }
+        let rosters = await rpc.callAll(known + proven, PeerCalls.roster, ()).values
         if let newest = rosters.max(by: { $0.index < $1.index }) { replica.adopt(newest) }
     }
 

@@ -14,6 +14,12 @@ struct SnapshotArchive {
 
     /// Replaces the snapshot of a day, then deletes the oldest ones beyond the limits. A failure deletes nothing.
     func store(_ snapshot: [UInt8], day: String) throws {
+        try store(snapshot, named: day + ".snap")
+        try rotate(newest: day + ".snap")
+    }
+
+    /// Replaces one file, and deletes none.
+    func store(_ snapshot: [UInt8], named name: String) throws {
         try FileManager.default.createDirectory(
             atPath: path, withIntermediateDirectories: true, attributes: [.posixPermissions: 0o700])
         let (size, free) = (UInt64(snapshot.count), try Files.freeBytes(at: path))
@@ -22,9 +28,7 @@ struct SnapshotArchive {
             throw SystemError(ENOSPC, "keep \(reserveBytes >> 20) MiB free in \(path)")
         }
         // A fixed temporary name, so that crashes on different days leave only one partial file.
-        let name = day + ".snap"
         try Files.replace("\(path)/\(name)", snapshot, temporary: path + "/.partial")
-        try rotate(newest: name)
     }
 
     private func rotate(newest: String) throws {

@@ -81,9 +81,7 @@ struct FlowStateKeyController: NodeService, Reconciler {
             return rotation.next(state, own: keys.fingerprints, answers: answers, now: now)
         }
         var step = next(nil)
-        guard isLeader, state.nodes[replica.id] != nil,
-            state.nodes(without: Transaction.stateKeysFormat).isEmpty
-        else { return }
+        guard isLeader, state.nodes[replica.id] != nil else { return }
         if case .ask(let fingerprint) = step {
             step = next(await rpc.callAll(state.nodes.keys, PeerCalls.hasStateKey, fingerprint))
         }

@@ -66,8 +66,6 @@ final class FlowStateService: NodeService, ReplicationSource {
         stream = StateStream(beside: port, epoch: replica.epoch) { peer, batch in
             do {
                 return .taken(hasSecret: try await rpc.call(NodeID(peer.value), PeerCalls.streamState, batch))
-            } catch StoreRefusal.remote {
-                return .refused
             } catch {
                 return .unreachable
             }

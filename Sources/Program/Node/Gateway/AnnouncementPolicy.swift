@@ -133,11 +133,8 @@ package struct AnnouncementPolicy: Sendable {
         }
         if !confirmed.isEmpty { return Reason(lack: .tunnels, rivals: confirmed, isConfirmed: true) }
         let isOutnumbered = view.isOutnumbered
-        // A node of an earlier version announces if it has a tunnel, for which it needs a third host.
-        let hasThirdHost = view.names { $0.tunnel != .absent && $0.contact != .stopped }.count > 1
         let presumed = names(rivals, view) { rival, peer in
-            guard peer.isUnheard else { return peer.contact == .answers(nil) && hasThirdHost }
-            return isOutnumbered || rival.servesMore && peer.tunnel == .down
+            peer.isUnheard && (isOutnumbered || rival.servesMore && peer.tunnel == .down)
         }
         return presumed.isEmpty ? nil : Reason(lack: .tunnels, rivals: presumed, isConfirmed: false)
     }

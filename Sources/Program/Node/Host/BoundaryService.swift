@@ -31,12 +31,6 @@ final class BoundaryService: NodeService {
     }
     /// Only ``restore()`` and jobs of `worker` lock it.
     private let progress = Mutex(Progress())
-    /// The latest end of learning, monotonic nanoseconds. The time runs from when other nodes can connect.
-    private let learningEnd = Atomic<UInt64>(.max)
-
-    /// The longest time for which a node without a file waits for the other nodes to connect. It accepts all sources meanwhile,
-    /// because an earlier version has left no record of hosts behind NAT.
-    private static let learningNanoseconds: UInt64 = 10_000_000_000
 
     private var file: String { configuration.directory.translatedSourcesFile }
 
@@ -60,8 +54,6 @@ final class BoundaryService: NodeService {
         progress.withLock { $0 = Progress(sources: TranslatedSources(stored ?? [:]), stored: stored) }
         update()
     }
-
-    func connect() { learningEnd.store(monotonicNanoseconds() + Self.learningNanoseconds, ordering: .relaxed) }
 
     var controllers: [Controller] {
         [
@@ -118,14 +110,11 @@ final class BoundaryService: NodeService {
         progress.withLock { progress in
             progress.sources.update(sightings)
             for node in nodes { view.translated[node.name] = progress.sources.addresses[node.id.description] }
-            view.isLearning =
-                progress.stored == nil && sightings.contains { $0.source == nil }
-                && monotonicNanoseconds() < learningEnd.load(ordering: .relaxed)
             if view != progress.view {
                 agent.setCluster(view)
                 progress.view = view
             }
-            if !view.isLearning, progress.stored != progress.sources.addresses { store(&progress) }
+            if progress.stored != progress.sources.addresses { store(&progress) }
         }
     }
 

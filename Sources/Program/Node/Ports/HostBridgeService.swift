@@ -150,7 +150,7 @@ private struct GuestReconciler: Reconciler {
         }
         let nodes = service.replica.withState { Set($0.nodes.values.map(\.name)) }
         planner.canDeclare = service.replica.withState { [id = service.replica.id] in
-            $0.format >= WorkloadSettings.format && !$0.isWorker(id)
+            !$0.needsMigration && !$0.isWorker(id)
         }
         try await store(
             planner.steps(

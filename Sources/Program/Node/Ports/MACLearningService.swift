@@ -23,7 +23,7 @@ final class MACLearningService: NodeService {
         var refusals: [PortPath: (mac: MACAddress, reason: String, until: UInt64)] = [:]
         /// Whether interfaces may have been replaced since MACs were learned.
         var mustLook = true
-        var seen: (revision: UInt64, format: UInt8) = (0, 0)
+        var seenRevision: UInt64 = 0
     }
     private let progress = Mutex(Progress())
     private static let due = Trigger("MAC learning")
@@ -43,8 +43,10 @@ final class MACLearningService: NodeService {
             Controller("mac-learning", on: [.workloadSeen, Self.due], store).with(cooldown: .fixed(.milliseconds(20))),
             // Once a second is often enough: a workload is reachable before its MAC is stored.
             Controller("mac-bindings", on: [.linksChanged], every: .seconds(1)) { [self] pass in
-                let current = (appliedRevision(), replica.withState { $0.format })
-                if progress.withLock({ exchange(&$0.seen, with: current) }) != current || pass.isTriggered { look() }
+                let current = appliedRevision()
+                if progress.withLock({ exchange(&$0.seenRevision, with: current) }) != current || pass.isTriggered {
+                    look()
+                }
                 if workloads.hasNews { runtime.fire(Self.due) }
             },
         ]
@@ -72,8 +74,6 @@ final class MACLearningService: NodeService {
             for (path, mac) in noted where progress.refusals[path].map({ $0.mac != mac || $0.until < now }) ?? true {
                 progress.pending[path] = mac
             }
-            // Until the upgrade is finished a MAC can't be stored, and by then the machine may have another.
-            if state.format < TopologyObject.recordFormat { progress.pending = [:] }
             defer { progress.mustLook = false }
             return (progress.pending, progress.mustLook)
         }

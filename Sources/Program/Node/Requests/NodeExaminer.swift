@@ -45,11 +45,7 @@ final class NodeExaminer: NodeService {
             _ = try await rpc.call(node.id, PeerCalls.listenForProbes, ProbeWatch.greeting)
             return try await rpc.call(node.id, PeerCalls.examine, ())
         } catch let error as StoreRefusal {
-            guard case .remote = error else {
-                throw APIError(502, "unreachable", "A node can't be reached", briefly(error))
-            }
-            throw APIError(
-                502, "version", "Not supported by the node", "\(node.name) runs an older version: upgrade it")
+            throw APIError(502, "unreachable", "A node can't be reached", briefly(error))
         }
     }
 

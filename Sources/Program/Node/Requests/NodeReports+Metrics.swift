@@ -252,7 +252,7 @@ extension NodeReports {
             tunnels.map { .init($0.0.detectionSeconds, $0.1) })
         text.gauge(
             "selvage_tunnel_encrypted", "1 while the tunnel neither sends nor accepts unencrypted packets.",
-            tunnels.map { .init($0.0.encrypted == true ? 1 : 0, $0.1) })
+            tunnels.map { .init($0.0.encrypted ? 1 : 0, $0.1) })
         text.gauge(
             "selvage_tunnel_key_age_seconds", "Age of the tunnel's outbound key.",
             tunnels.compactMap { tunnel, labels in tunnel.sendingKeySeconds.map { .init($0, labels) } })

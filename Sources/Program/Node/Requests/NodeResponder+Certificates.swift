@@ -36,14 +36,7 @@ extension NodeResponder {
         else {
             throw Certificates.noKey
         }
-        // A leader of version 0.2 wouldn't wait.
-        let canWait = state.nodes(without: Transaction.baseFormat + 1).isEmpty
-        let days = days ?? (canWait ? 7 : 0)
-        guard canWait || days == 0 else {
-            throw StoreRefusal.refused(
-                "nodes of version 0.2 stop trusting the old CA immediately",
-                "upgrade them first, or pass --grace-days 0")
-        }
+        let days = days ?? 7
         let now = replica.timeOfDay.now
         if days > 0 { try Certificates.checkClock(now) }
         var old = active
@@ -109,20 +102,17 @@ extension NodeResponder {
                 CertificateRequest(pem: request.certificateRequest), client: client, days: request.days ?? 365, state,
                 now: replica.timeOfDay.now)
         } catch let error as TLSError { throw APIError(422, "invalid", "Invalid object", "\(error)") }
-        // Until an upgrade is finished, the cluster can't store records.
-        if state.format >= Transaction.callerFormat {
-            let signer = try state.authorities.values.first {
-                try Certificate(pem: $0.certificate).hasSigned(certificate)
-            }
-            let record = ClientRecord(
-                serial: certificate.serial, name: client.name, role: role.description,
-                authority: signer?.fingerprint ?? "", notAfter: certificate.notAfter)
-            let records = state.ifSupported([
-                .recordFingerprint(serial: record.serial, hexadecimal(certificate.fingerprint)),
-                noteIssuers(of: .client(serial: record.serial), for: caller),
-            ])
-            try await submit([.addClient(record)] + records, by: caller)
+        let signer = try state.authorities.values.first {
+            try Certificate(pem: $0.certificate).hasSigned(certificate)
         }
+        let record = ClientRecord(
+            serial: certificate.serial, name: client.name, role: role.description,
+            authority: signer?.fingerprint ?? "", notAfter: certificate.notAfter)
+        let records = state.ifSupported([
+            .recordFingerprint(serial: record.serial, hexadecimal(certificate.fingerprint)),
+            noteIssuers(of: .client(serial: record.serial), for: caller),
+        ])
+        try await submit([.addClient(record)] + records, by: caller)
         caller.audit("certificate \(client.name) (\(role)) with serial \(certificate.serial) was issued")
         return ClientCertificateAnswer(
             certificate: try certificate.pem(), authorities: state.authorities.values.map(\.certificate).joined(),

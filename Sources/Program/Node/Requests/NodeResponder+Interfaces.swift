@@ -49,7 +49,7 @@ extension NodeResponder {
         }
     }
 
-    /// `nil` if the host has no node, or one that doesn't answer, or one of an older version.
+    /// `nil` if the host has no node, or one that doesn't answer.
     private func askVitalInterfaces(of host: String) async -> [String: String]? {
         guard let node = replica.state.node(named: host) else { return nil }
         return try? await rpc.call(node.id, PeerCalls.vitalInterfaces, ())

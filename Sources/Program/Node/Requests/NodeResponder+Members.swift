@@ -95,6 +95,11 @@ extension NodeResponder {
             let first = replica.state.nodes[token.usedBy[0]]?.name ?? token.usedBy[0].description
             throw refuse("was already used by " + (token.isReusable ? "\(token.uses) nodes" : "node \(first)"))
         }
+        guard let format = Transaction.format(ofVersion: request.version) else {
+            let reason = Migration.refusal(of: request.version, by: Founding.version)
+            let remedy = "install version \(Founding.version) on that host, and join again"
+            throw APIError(.refused, [Problem(request.name, reason, remedy: remedy)])
+        }
         let before = replica.state.topology
         var after = before
         after.hosts[request.name] = before.host(request.name, at: request.tunnelAddress)
@@ -112,8 +117,7 @@ extension NodeResponder {
         }
         var record = NodeRecord(
             id: NodeID(id), name: request.name, role: .learner, peerAddress: request.peerAddress,
-            apiAddress: request.apiAddress, version: request.version,
-            format: Transaction.format(ofVersion: request.version))
+            apiAddress: request.apiAddress, version: request.version, format: format)
         let certificate: Certificate
         do {
             certificate = try certificates.sign(
@@ -123,7 +127,7 @@ extension NodeResponder {
         if token.isReusable, Founding.nodeID(publicKey: try certificate.publicKeyPEM()) != record.id {
             throw APIError.invalid(
                 request.name, "a reusable token needs a node ID that is derived from the node's key",
-                "join with the selvage command of version 0.5 or later")
+                "use selvage cluster join")
         }
         record.certificate = CertificateRecord(
             serial: certificate.serial, authority: replica.state.activeAuthority?.fingerprint ?? "",

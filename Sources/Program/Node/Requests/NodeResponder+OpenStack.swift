@@ -19,7 +19,7 @@ extension NodeResponder: OpenStackNode {
             }
             let working = status.ports.filter { $0.isBound && $0.state == nil }.map(\.port)
             // Nova pauses an evacuated instance until its port is active, so that can't wait for the first frame.
-            for port in working + (status.awaited ?? []) { found.hosts[port, default: []].append(host) }
+            for port in working + status.awaited { found.hosts[port, default: []].append(host) }
         }
         return found
     }

@@ -43,12 +43,7 @@ struct NodeResponder: NodeInterface {
     var name: String { identity.name }
 
     func logLevel(of host: String, settingTo level: LogLevel?) async throws -> LogLevel {
-        guard host == name else {
-            do { return try await rpc.call(find(host).id, PeerCalls.logLevel, level) } catch StoreRefusal.remote {
-                throw APIError(
-                    502, "version", "Not supported", "\(host) has no log levels: upgrade it to 0.5.0 or later")
-            }
-        }
+        guard host == name else { return try await rpc.call(find(host).id, PeerCalls.logLevel, level) }
         if let level { Log.output.level = level }
         return Log.output.level
     }
@@ -109,10 +104,7 @@ struct NodeResponder: NodeInterface {
             let silent = await withTaskGroup(of: [String].self) { group in
                 for (id, node) in names where id != replica.id {
                     group.addTask {
-                        do { _ = try await rpc.call(id, PeerCalls.digests, ()) } catch StoreRefusal.remote {} catch {
-                            return [node.name]
-                        }
-                        return []
+                        (try? await rpc.call(id, PeerCalls.digests, ())) != nil ? [] : [node.name]
                     }
                 }
                 return await group.reduce([], +).sorted()

@@ -109,9 +109,7 @@ package struct PathAlarms {
                     + "so connections through security groups and NAT may fail",
                 remedy: "open UDP and TCP \(ports.own) here and \(ports.other) on \(host)")
         }
-        let meanwhile =
-            stream.outcome == .refused
-            ? "so connections through security groups and NAT may fail" : "so connection state goes over TLS"
+        let meanwhile = "so connection state goes over TLS"
         if !hasSecret || stream.outcome == .taken(hasSecret: false) {
             let node = hasSecret ? host : "this node"
             return Alarm(

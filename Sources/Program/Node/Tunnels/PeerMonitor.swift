@@ -144,8 +144,6 @@ final class PeerMonitor: NodeService {
         while case let left = deadline - .now, left > .zero, !Task.isCancelled {
             do {
                 return .answers(try await rpc.call(id, PeerCalls.standing, (), timeout: left))
-            } catch StoreRefusal.remote, is DecodingError {
-                return .answers(nil)
             } catch StoreRefusal.unreachable(_, let failure) where failure.kind == .notListening {
                 return .stopped
             } catch StoreRefusal.unreachable(_, let failure) where failure.kind == .hostSilent && last == .stopped {

@@ -32,8 +32,7 @@ package struct PeerView: Sendable, Equatable {
     package enum Contact: Sendable, Equatable {
         /// It wasn't asked, or may still answer.
         case pending
-        /// The value is `nil` for versions that don't know the question.
-        case answers(Standing?)
+        case answers(Standing)
         /// Its computer refuses connections, so the node doesn't run and has no routing daemons.
         case stopped
         /// It is without power, or beyond a partition. Nothing tells these two apart.
