@@ -1,13 +1,14 @@
 #!/usr/bin/python3
-"""Lists the interface of a Selvage binary and compares it with those of the releases, VERSION.txt.
+"""Lists the interface of a Selvage binary and compares it with that of the last release, VERSION.txt.
 
     surface.py write BINARY     prints the list
-    surface.py check BINARY     fails when something that a release has is gone
+    surface.py check BINARY     fails when something that the release has is gone, unless breaks.txt lists it
 
 The list is read from the running program: commands, options, exit statuses, JSON output, HTTP routes with parameters and fields,
 metrics with labels, manifest keys. It has one fact a line, sorted. A `needs` line is an input that callers must give: a later
 release may drop such lines and never add any. Other lines are promises: a later release may add some and never drop any. Hidden
-commands and options are left out. The Helm chart's keys come from the release's commit for `write`, and from this tree for `check`.
+commands and options are left out, but a hidden option keeps its promise. The Helm chart's keys come from the release's commit for
+`write`, and from this tree for `check`.
 """
 import concurrent.futures
 import copy
@@ -32,7 +33,7 @@ sys.path.insert(0, str(here.parents[1] / "System/Cluster"))
 from cluster import Cluster, UnixConnection, wait_for  # noqa: E402
 from logs import keep_logs, lab_directory  # noqa: E402
 
-# The commit of each released version.
+# The commit of each released version, newest first.
 VERSIONS = dict(line.split()[:2] for line in (here / "../../../RELEASES").read_text().splitlines() if line[:1].isdigit())
 CHART_VALUES = "Packaging/helm/selvage/values.yaml"
 # How long a lab is watched for fields that appear with time. `check` stops as soon as it has seen all of the list.
@@ -45,7 +46,7 @@ KINDS += ["tenant-defaults", "expectations"]
 # Lines that come from `of_changes`, and fields of its output that are there only at times.
 OF_CHANGES = re.compile(
     "output selvage (check|bind|unbind|migrate|describe|delete|topology|export|history|undo|confirm|use|cluster (renumber|init|join|recover|upgrade|promote|demote"
-    "|transfer|remove|keys delete|snapshot save|snapshot restore)|create|set|add|remove|edit|rename|log-level|remote|undrain) ")
+    "|transfer|remove|revoke|keys delete|snapshot save|snapshot restore)|create|set|add|remove|edit|rename|log-level|remote|undrain) ")
 TRANSIENT = ("gossip", "lastContactSeconds", "matchIndex", "replication", "problem", "wait.applied[]", "wait.lagging[]", "wait.unreachable[]")
 # A busy node leaves out the impact of an edit.
 TRANSIENT += ("impact",)
@@ -110,6 +111,14 @@ def command_line(binary):
                 yield from walk(subcommand, path)
 
     return set(walk(dump["command"], ""))
+
+
+def is_hidden_option(binary, line):
+    """Whether the parser accepts an option that the help omits. An unknown option after it keeps the command from running."""
+    if not (found := re.fullmatch(r"(option|flag) selvage (.*) (--[\w-]+)", line)):
+        return False
+    command = [binary, *found[2].split(), found[3], *["value"] * (found[1] == "option"), f"--{Manifests.ODD}"]
+    return f"Unknown option '--{Manifests.ODD}'" in subprocess.run(command, capture_output=True, text=True, timeout=10).stderr
 
 
 def documented_statuses(text):
@@ -822,11 +831,13 @@ def of_changes(binary, directory, _):
         wait_for(lambda: has_role("learner") and cluster.get("n2", "/readyz")[0] == 200, 30, "a second node")
         show("cluster promote", "n2")
         wait_for(lambda: has_role("voter"), 30, "a second voter")
+        cluster.ask("n2", "cluster", "keys", "create", "through-n2")
         show("cluster transfer", "n2")
         show("cluster transfer", "n1")
         show("cluster demote", "n2")
         wait_for(lambda: has_role("learner"), 30, "a learner")
         show("cluster remove", "n2", "--yes")
+        show("cluster revoke", "n2", "--yes")
         cluster.stop()
         identity = json.loads(pathlib.Path(cluster.data("n1"), "node.json").read_text())
         show("cluster recover", "--data", cluster.data("n1"), "--cluster", identity["cluster"], "--force", node=None)
@@ -894,7 +905,7 @@ def write(binary):
     facts = gather(binary)
     version = subprocess.run([binary, "--version"], capture_output=True, text=True, check=True).stdout.strip()
     facts.update(chart(subprocess.check_output(["git", "show", f"{VERSIONS[version]}:{CHART_VALUES}"], cwd=here, text=True)))
-    print(f"# The interface of Selvage {version}, printed by `surface.py write`. Later releases keep it: `surface.py check`.")
+    print(f"# The interface of Selvage {version}, printed by `surface.py write`. The next release keeps it: `surface.py check`.")
     print("\n".join(sorted(facts)))
     for command in unasked(facts):
         print(f"{command}: prints JSON that surface.py doesn't read: add the command to Lab", file=sys.stderr)
@@ -906,24 +917,35 @@ def listed(version):
     return {plain(line) for line in lines if line and not line.startswith("#")}
 
 
+def deliberate_breaks():
+    """The entries of breaks.txt: the lines of the list that each one breaks, by its title."""
+    entries = re.findall(r"^([^#\s].*)\n((?: +\S.*\n)*)", (here / "breaks.txt").read_text(), re.MULTILINE)
+    return {title: [line.strip() for line in lines.splitlines()] for title, lines in entries}
+
+
 def check(binary):
-    releases = [listed(version) for version in VERSIONS]
-    released = set().union(*releases)
-    facts = {plain(line) for line in gather(binary, released)}
+    released = listed(next(iter(VERSIONS)))
+    deliberate = {plain(line) for lines in deliberate_breaks().values() for line in lines}
+    facts = {plain(line) for line in gather(binary, released - deliberate)}
     facts.update(chart((here.parents[2] / CHART_VALUES).read_text()))
+    facts.update(line for line in released - facts if is_hidden_option(binary, line))
     promises = {line for line in released if not line.startswith("needs ")}
     broken = [(line, "gone") for line in promises if not keeps(line, facts)]
     demands = [line for line in facts if line.startswith("needs ")]
-    broken += [(line, "new") for line in demands if any(is_new_demand(line, release) for release in releases)]
+    broken += [(line, "new") for line in demands if is_new_demand(line, released)]
+    stale = deliberate - {line for line, _ in broken}
+    broken = [(line, what) for line, what in broken if line not in deliberate]
     for line, what in sorted(broken):
         print(f"{what}: {line}\n    {REACTIONS[line.split(' ', 1)[0]]}")
+    for line in sorted(stale):
+        print(f"stale: {line}\n    breaks.txt lists it, but it isn't broken: delete that line")
     more = sorted(line for line in facts - released if not line.startswith("needs "))
     if more:
         print(f"new since the last release, which is fine: {len(more)}")
         print("\n".join(f"    {line}" for line in more[:20] + ["..."] * (len(more) > 20)))
         print("the next release lists them: Tests/Compatibility/Surface/surface.py write BINARY >Tests/Compatibility/Surface/VERSION.txt")
-    print(f"{len(promises) - sum(what == 'gone' for _, what in broken)} passed, {len(broken)} failed")
-    return 1 if broken else 0
+    print(f"{len(promises - deliberate) - sum(what == 'gone' for _, what in broken)} passed, {len(broken) + len(stale)} failed")
+    return 1 if broken or stale else 0
 
 
 if __name__ == "__main__":
