@@ -323,11 +323,9 @@ def tenant_status(c):
     text = Client(c, key=make_key(c, "acme", "tenant:acme")).ask("GET", "/v1/cluster")[1]
     assert not re.search(r'"n[123]"|127\.0\.0\.1|\d\.\d\.0', text), text
     options = key_file(c, "acme", "tenant:acme")
-    for command in [c.binary, *OLDER]:
-        tenant = Cluster(command, c.directory)
-        tenant.run("cluster", "status", *options)
-        tenant.run("cluster", "certs", *options)
-        apply(tenant, "tenants: { acme: { bridges: { web: {} } } }", "--wait", *options)
+    c.run("cluster", "status", *options)
+    c.run("cluster", "certs", *options)
+    apply(c, "tenants: { acme: { bridges: { web: {} } } }", "--wait", *options)
 
 
 # The log

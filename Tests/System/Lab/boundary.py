@@ -3,7 +3,6 @@
 h1 and h2 have a second card in a second zone. h3 is behind NAT.
 """
 import itertools
-import os
 import re
 import signal
 import subprocess
