@@ -163,7 +163,7 @@ let clusterLayer: [Target] = [
         ],
         compact),
     target("Cluster/Controllers", ["Linux", "Log", "Store", "Wire"], compact),
-    target("Cluster/Diagnosis", ["Fields", "Wire"], small),
+    target("Cluster/Diagnosis", ["CLinux", "Fields", "Wire"], small),
     target("Cluster/Answers", ["Fields", "Reachability", "Topology", "Wire"], small),
     target(
         "Cluster/Client", ["Answers", "Fields", "Store", "TLS", "Topology", "Wire", nioCore, nioHTTP, nioPosix], small),

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-import Glibc
+import CLinux
 
 /// Parsers of texts that the kernel and other hosts give to `selvage doctor`.
 package enum HostTexts {
@@ -18,7 +18,7 @@ package enum HostTexts {
 
     /// Seconds since the Unix epoch of a date such as `Sun, 06 Nov 1994 08:49:37 GMT` (RFC 9110 section 5.6.7).
     package static func seconds(ofHTTPDate text: String) -> Int64? {
-        var parts = tm()
-        return strptime(text, "%a, %d %b %Y %H:%M:%S GMT", &parts) == nil ? nil : Int64(timegm(&parts))
+        var seconds: Int64 = 0
+        return cl_parse_time(text, "%a, %d %b %Y %H:%M:%S GMT", &seconds) ? seconds : nil
     }
 }

@@ -234,3 +234,11 @@ int cl_flush_stdout(void)
 {
     return fflush(stdout) != 0 || ferror(stdout);
 }
+
+bool cl_parse_time(const char *text, const char *format, int64_t *seconds)
+{
+    struct tm parts = {0};
+    if (!strptime(text, format, &parts)) return false;
+    *seconds = timegm(&parts);
+    return true;
+}

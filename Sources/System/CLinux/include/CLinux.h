@@ -198,6 +198,8 @@ int cl_mount_bind(const char *source, const char *target);
 int cl_memory_file(void);
 // Makes a pipe whose ends no other program gets; 0 or -errno.
 int cl_pipe(int ends[2]);
+/// Parses a time in UTC with strptime(3). False if the text doesn't match the format.
+bool cl_parse_time(const char *text, const char *format, int64_t *seconds);
 int cl_mount_proc(void);
 int cl_open_path(const char *path);
 // Copies a descriptor of another process (pidfd_getfd(2), Linux 5.6). Returns the copy, or -errno.
