@@ -2,7 +2,7 @@
 
 import re
 
-from harness.processes import run
+from harness.processes import WHEN_IDLE, run
 from harness.settings import ROOT
 from pytest import mark
 
@@ -10,16 +10,16 @@ pytestmark = [mark.lint, mark.quick]
 EXPORTED_TYPE = re.compile(r" *(package|public) (final |indirect )?(struct|enum|class|protocol) ")
 
 
-@mark.heavy
+@mark.background
 @mark.needs("git", "shellcheck", "/usr/bin/mypy", "tsc", "python:ensurepip")
 def test_scripts():
-    run(".ci/lint-scripts")
+    run(*WHEN_IDLE, ".ci/lint-scripts")
 
 
-@mark.heavy
+@mark.background
 @mark.needs("swift")
 def test_swift_format():
-    run("swift", "format", "lint", "--strict", "--recursive", "--parallel", "--configuration", ".swift-format",
+    run(*WHEN_IDLE, "swift", "format", "lint", "--strict", "--recursive", "--parallel", "--configuration", ".swift-format",
         "Package.swift", "Sources", "Tests")
 
 

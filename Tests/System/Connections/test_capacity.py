@@ -15,7 +15,7 @@ from harness.shop import TCP, UDP, VM, both
 from harness.waiting import wait_until
 from pytest import mark, param
 
-pytestmark = [mark.cluster, mark.alone]
+pytestmark = mark.cluster
 NUMBERS = {"game": 1, "bank": 2}
 IP_PKTINFO = 8
 TCP_REPAIR = 19
@@ -94,10 +94,11 @@ def capacity_alarms(site):
 
 
 # Each of game's clients takes two conntrack entries on n1, so 600,000 overflow the table.
+@mark.heavy
 @mark.parametrize(("frontend", "count"), [
     param(floating_ip, 70_000, id="floating-ip"),
-    param(vip, 200_000, id="vip", marks=mark.long),
-    param(floating_ip, 600_000, id="overflow", marks=mark.long),
+    param(vip, 200_000, id="vip", marks=[mark.long, mark.alone]),
+    param(floating_ip, 600_000, id="overflow", marks=[mark.long, mark.alone]),
 ])
 def test_many_clients_of_one_tenant_leave_room_for_another(site, frontend, count):
     doors = [(address, 8080, TCP) for address in (vip("bank"), floating_ip("bank"))] * 10
@@ -110,6 +111,7 @@ def test_many_clients_of_one_tenant_leave_room_for_another(site, frontend, count
 
 
 @mark.long
+@mark.alone
 def test_many_open_connections_of_one_tenant_leave_room_for_another(site):
     kept = []
     with socket_at(site.servers["game"].place, socket.AF_INET, TCP) as listener:
@@ -135,13 +137,15 @@ def test_many_open_connections_of_one_tenant_leave_room_for_another(site):
     assert capacity_alarms(site) == []
 
 
-@mark.parametrize("count", [10_000, param(500_000, marks=mark.long)])
+@mark.heavy
+@mark.parametrize("count", [10_000, param(500_000, marks=[mark.long, mark.alone])])
 def test_fragments_pass_for_as_long_as_they_are_sent(site, count):
     exchange_datagrams(site, "bank", vip("bank"), count, size=2000, clients=10)
     assert answers("game", site.internet, vip("game"), 8080, UDP, size=2000)
 
 
 @mark.long
+@mark.alone
 def test_fragments_keep_their_next_hop_resolved(site):
     """An unused neighbor expires within 45 seconds, and only a few packets can wait for it then."""
 

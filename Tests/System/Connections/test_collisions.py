@@ -15,7 +15,7 @@ from harness.shop import TCP, UDP, VIP, VM, both, tenant
 from harness.waiting import readable, wait_until
 from pytest import mark, param
 
-pytestmark = [mark.cluster, mark.alone]
+pytestmark = [mark.cluster, mark.heavy]
 SECOND_VIP = "10.9.0.2"
 TCP_REPAIR = 19
 
@@ -158,7 +158,7 @@ def restore_milliseconds(lan, host):
     return int(found[1]) if found else 0
 
 
-@mark.parametrize("count", [100, param(20_000, marks=mark.long)])
+@mark.parametrize("count", [100, param(20_000, marks=[mark.long, mark.alone])])
 def test_a_migration_keeps_all_connections(site, count):
     """Prints how long the barrier holds the port, and the longest pause of a busy connection, which includes moving the interface."""
     kept = []

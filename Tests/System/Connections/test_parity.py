@@ -17,8 +17,7 @@ from parity.overlay import SelvageSite
 from parity.plan import Plan
 from pytest import mark, param
 
-# A round keeps all CPUs busy, and some rounds starve them.
-pytestmark = [mark.parity, mark.alone, mark.needs("root", "namespaces", "nft", "bird")]
+pytestmark = [mark.parity, mark.needs("root", "namespaces", "nft", "bird")]
 REPLAYED = os.environ.get("CASE")
 ROUNDS = [[Case.parse(REPLAYED)]] if REPLAYED else in_rounds(generate(SEED))
 ROUNDS_IN_CI = 4
@@ -75,6 +74,8 @@ def check(found):
     return shown
 
 
+# A round keeps all CPUs busy, and some rounds starve them.
+@mark.alone
 @mark.seeded
 @mark.parametrize("number", [param(number, marks=[mark.long] * (number >= ROUNDS_IN_CI)) for number in range(len(ROUNDS))])
 def test_round(lan, number):
@@ -82,6 +83,7 @@ def test_round(lan, number):
         pytest.xfail("; ".join(sorted(defect.name for defect in shown)))
 
 
+@mark.alone
 @mark.skipif(bool(REPLAYED), reason="replays another case")
 def test_replies_behind_nat_learn_the_mtu_of_a_providers_uplink(lan):
     kinds = [("floating", 6, "remote"), ("router-vip", 4, "local"), ("vip-object", 4, "remote"), ("dnat", 6, "local")]
@@ -93,6 +95,7 @@ class TestTheComparison:
     __test__ = not REPLAYED
 
     @mark.long
+    @mark.alone
     @mark.xfail(strict=True, raises=DefectShown)
     @mark.parametrize("defect", [param(defect, id=defect.name) for defect in DEFECTS if defect.example])
     def test_intermittent_defect_is_fixed(self, lan, defect):
@@ -100,6 +103,7 @@ class TestTheComparison:
         if defect in check(compare_with_linux(lan, [Case.parse(defect.example)] * ROUND_SIZE)):
             raise DefectShown
 
+    @mark.heavy
     @mark.parametrize("number", [param(number, marks=[mark.long] * (number > 0)) for number in range(0, len(ROUNDS), 5)])
     def test_linux_equals_linux(self, number):
         plans = plans_of(ROUNDS[number])

@@ -14,7 +14,7 @@ def test_all_scenes():
 
 
 @mark.console
-@mark.alone
+@mark.heavy
 @mark.needs("namespaces", "chromium")
 def test_editing_and_the_service_map():
     run(SYSTEM / "Console/run", "forms", BINARY, "editing", "maintenance", "service_map")

@@ -6,11 +6,12 @@ from harness.settings import BINARY, RELEASES, ROOT
 from pytest import mark
 
 # The scripts share the Debian installations in .build/roots, which they create on first use.
-pytestmark = [mark.alone, mark.needs("root", "systemd-nspawn", "mmdebstrap")]
+pytestmark = mark.needs("root", "systemd-nspawn", "mmdebstrap")
 PROGRAMS = ["podman", "cri", "docker", "libvirt", "lxd", "hypervisors", "openstack", "instances", "terraform", "together", "firstday", "reboot", "outage"]
 
 
 @mark.package
+@mark.heavy
 @scripts(case("Integrations/package.py"), case("Integrations/cloud_calls.py"))
 def test_package(script):
     script.run()
@@ -25,6 +26,7 @@ def test_lintian(work):
 
 @mark.integrations
 @mark.long
+@mark.alone
 @scripts(*(case(f"Integrations/{name}.py") for name in ["compose", *PROGRAMS, "unattended"]))
 def test_with(script):
     script.run()

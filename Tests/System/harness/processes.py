@@ -19,7 +19,7 @@ OWNER = "SELVAGE_TEST_OWNER"
 GRACE_SECONDS = 5
 SHOWN_LINES = 60
 # A prefix for the commands of `background` tests. Where the scheduler groups processes by session, only the group's nice value counts.
-WHEN_IDLE = ["sh", "-c", '{ echo 19 >/proc/self/autogroup; } 2>/dev/null; exec nice -n 19 "$@"', "when-idle"]
+WHEN_IDLE = ["sh", "-c", '{ echo 19 >/proc/self/autogroup; chrt --idle --pid 0 $$; } 2>/dev/null; exec nice -n 19 "$@"', "when-idle"]
 
 
 def run(*command, **environment):

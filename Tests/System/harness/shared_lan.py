@@ -20,8 +20,8 @@ class SharedLAN(LAN):
             yield
         finally:
             keep_logs(self.directory)
-            ended = [name for name, process in nodes.items() if process.poll() is not None]
-            assert not ended, f"{ended} crashed or were stopped; a test that stops nodes needs the fixture `lan`"
+            for name, process in nodes.items():
+                assert process.poll() is None, f"{name} crashed or was stopped; a test that stops nodes needs the fixture `lan`"
             if self.tenant in self.ask("n1", "get", "tenants"):
                 self.ask("n1", "delete", "tenant", self.tenant, "--all", "--wait")
             for name in self.places.keys() - places:
