@@ -137,10 +137,11 @@ package final class Epoch: Sendable {
     /// The port of a packet's tunnel key, if that port is bound but not here: to another host, or to an interface that isn't open yet. A
     /// port that moved to another host a moment ago still counts as here.
     func absentPort(of key: FlowKey) -> PortIndex? {
+        let id = UInt32(truncatingIfNeeded: key.tunnelID)
+        // A port's own key may look like the mark of a returned request, if an old format assigned it.
         guard case .tunnel? = ingress(key.inPort),
-            !tracking.isAllowed || !TunnelKeys.isReturned(UInt32(truncatingIfNeeded: key.tunnelID)),
-            let port = fabric.boundPort(ofKey: UInt32(truncatingIfNeeded: key.tunnelID) & ~TunnelKeys.sentOn),
-            number(of: port) == nil
+            !TunnelKeys.isReturned(id) || fabric.port(ofKey: id & ~TunnelKeys.sentOn) != nil,
+            let port = fabric.boundPort(ofKey: id & ~TunnelKeys.sentOn), number(of: port) == nil
         else { return nil }
         return port
     }

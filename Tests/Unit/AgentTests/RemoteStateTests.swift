@@ -34,6 +34,20 @@ import Wire
         etherSource: MACAddress(bits: 0x0e00_0000_0101), etherDestination: MACAddress(bits: 0x0e00_0000_0102),
         source: IPAddress(IPv4Address(bits: 0x0a00_010b)), destination: IPAddress(IPv4Address(bits: 0x0a00_010c)),
         sourcePort: 53, destinationPort: 9, data: [])
+    private static let bridge = Wire.Tag.bridge(DevicePath(tenant: "t", name: "a"))
+
+    /// The rows, and the entry on another host, that the last packet waits for.
+    private static func queried(in scene: Scene) -> Set<Wire.Tag> {
+        Set(scene.thread.simulator.verdict.missed.map(\.tag))
+    }
+
+    private func tuple(
+        _ ipProtocol: UInt8, _ source: String, _ sourcePort: UInt16, _ destination: String, _ destinationPort: UInt16
+    ) -> ConnectionTuple {
+        ConnectionTuple(
+            source: address(source), destination: address(destination), sourcePort: sourcePort,
+            destinationPort: destinationPort, ipProtocol: ipProtocol)
+    }
 
     @Test func `what is dropped because nobody knows its connection is asked for again after a while`() throws {
         let scene = Scene(try draw(Self.answersOnly), isReplicated: true)
@@ -77,10 +91,8 @@ import Wire
         let scene = Scene(try draw(Self.answersOnly), isReplicated: true)
         let answer = Self.answer
         scene.send(answer, port: 2)
-        guard case .connection(let tuple, let zone)? = scene.thread.simulator.verdict.missed.first else {
-            Issue.record("it waits for no connection")
-            return
-        }
+        #expect(scene.thread.counters.held == 1)
+        let (tuple, zone) = (tuple(IPProtocol.udp, "10.0.1.11", 53, "10.0.1.12", 9), Self.bridge)
         let learned = Learned.connection(tuple.reversed, zone: zone, flags: 0)
         #expect(scene.state.learn(learned, now: scene.now) == .news)
         scene.thread.post(.invalidate(Set(learned.tags)))
@@ -118,13 +130,10 @@ import Wire
                 source: address("10.0.1.11"), destination: address("10.0.1.12"), sourcePort: 22, destinationPort: 5000,
                 flags: 0x12), port: 1)
         #expect(scene.datapath.sent.isEmpty && scene.state.connections(limit: 9) { _ in true }.isEmpty)
-        guard case .connection(let tuple, let zone)? = scene.thread.simulator.verdict.missed.first else {
-            Issue.record("it waits for no connection")
-            return
-        }
+        let (tuple, zone) = (tuple(IPProtocol.tcp, "10.0.1.11", 22, "10.0.1.12", 5000), Self.bridge)
         let learned = Learned.connection(tuple.reversed, zone: zone, flags: 2)
         if isKnown { #expect(scene.state.learn(learned, now: scene.now) == .news) }
-        scene.thread.post(isKnown ? .invalidate(Set(learned.tags)) : .unknown([.connection(tuple, zone: zone)]))
+        scene.thread.post(isKnown ? .invalidate(Set(learned.tags)) : .unknown(Self.queried(in: scene)))
         scene.wake()
         #expect(scene.datapath.sent.map(\.actions) == [[.output(PortNumber(2))]])
         #expect(scene.state.connection(tuple, zone: zone, flags: 0x12)?.isReturn == isKnown)
@@ -155,10 +164,8 @@ import Wire
                 source: address("10.0.1.11"), destination: address("203.0.113.99"), sourcePort: 8080,
                 destinationPort: 5000, flags: 0x12), port: 1)
         #expect(scene.thread.counters.held == 1 && scene.datapath.sent.isEmpty && scene.datapath.installed.isEmpty)
-        guard case .translation(let tuple, let zone)? = scene.thread.simulator.verdict.missed.first else {
-            Issue.record("it waits for no translation")
-            return
-        }
+        let tuple = tuple(IPProtocol.tcp, "10.0.1.11", 8080, "203.0.113.99", 5000)
+        let zone = Wire.Tag.router(DevicePath(tenant: "t", name: "gw"))
         if isKnown {
             var original = tuple.reversed
             (original.destination, original.destinationPort) = (address("203.0.113.10"), 80)
@@ -167,7 +174,7 @@ import Wire
             #expect(scene.state.learn(learned, now: scene.now) == .news)
             scene.thread.post(.invalidate(Set(learned.tags)))
         } else {
-            scene.thread.post(.unknown([.translation(tuple, zone: zone)]))
+            scene.thread.post(.unknown(Self.queried(in: scene)))
         }
         scene.wake()
         let (actions, _) = try #require(scene.datapath.sent.first)

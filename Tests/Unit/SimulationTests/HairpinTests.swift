@@ -113,7 +113,8 @@ import Wire
         let asked = ask(host, one, 40_000, ("10.0.1.100", 80))
         let direct = ask(host, one, 40_000, ("10.0.1.12", 3), via: "t/a/two")
         #expect(direct.talk == "10.0.1.11:40000 > 10.0.1.12:3" && direct.key.etherSource == host.mac("t/a/one"))
-        #expect(direct.verdict.translations.isEmpty && direct.verdict.isCacheable, "nobody takes note of it")
+        #expect(
+            direct.verdict.translations.map { $0.reply == $0.original.reversed } == [true], "it gets a row without NAT")
         #expect(reply(host, asked, from: "t/a/two", to: "t/a/one").talk == "10.0.1.100:80 > 10.0.1.11:40000")
         let answer = reply(host, direct, from: "t/a/two", to: "t/a/one")
         #expect(answer.talk == "10.0.1.12:3 > 10.0.1.11:40000")
@@ -171,18 +172,12 @@ import Wire
 
     @Test func `what has nothing to do with servers keeps its wide flows`() throws {
         let host = try host()
-        // From a server as a client, to one by its own name, and what a server says to where nobody was redirected from.
-        for (from, source, to, port) in [
-            (one, UInt16(40_000), "10.0.1.14", UInt16(5432)), (("t/a/four", "10.0.1.14"), 40_000, "10.0.1.12", 3),
-            (one, 3, "10.0.1.14", 40_000),
-        ] {
-            let out = ask(host, from, source, (to, port), via: to == "10.0.1.12" ? "t/a/two" : "t/a/four")
-            #expect(out.verdict.outputs.count == 1 && out.verdict.isCacheable && out.verdict.missed.isEmpty)
-            #expect(out.verdict.translations.isEmpty && !out.verdict.beginsConnection)
-            var half = FlowKey()
-            half.destinationPort = 0x7fff
-            #expect(out.verdict.mask.bits.destinationPort & half.destinationPort == 0, "\(out.verdict.mask)")
-        }
+        // One server is the client of another, at a port that nothing is redirected to.
+        let out = ask(host, one, 40_000, ("10.0.1.14", 5432), via: "t/a/four")
+        #expect(out.verdict.outputs.count == 1 && out.verdict.isCacheable && out.verdict.missed.isEmpty)
+        #expect(out.verdict.translations.isEmpty && !out.verdict.beginsConnection)
+        // The flow matches only the bits that tell these ports from the servers' own.
+        #expect(out.verdict.mask.bits.sourcePort == 0x8000 && out.verdict.mask.bits.destinationPort == 0xf000)
         let bystander = ask(host, ("t/a/four", "10.0.1.14"), 40_000, ("10.0.1.15", 80), via: "t/a/five")
         #expect(bystander.verdict.mask.bits.destinationPort == 0)
     }

@@ -118,6 +118,21 @@ struct TranslationModel {
             }
     }
 
+    /// Whether a DNAT rule could lead to a port of a machine, even if the rule doesn't name that port.
+    private func mayBeTarget(_ tuple: ConnectionTuple) -> Bool {
+        [6, 17, 132].contains(tuple.ipProtocol)
+            && translation.rules.contains { rule in
+                guard case .destination(let target) = rule.action, target.first == tuple.destination else {
+                    return false
+                }
+                let condition = rule.condition.isInverted ? Condition() : rule.condition
+                let matched = condition.destinationPorts.flatMap { $0.isInverted ? nil : $0.value }
+                let ports = target.ports.map { [$0] } ?? matched ?? [PortRange(0, .max)]
+                return condition.ipProtocol.map { $0.isInverted || $0.value == tuple.ipProtocol } != false
+                    && ports.contains { $0.contains(tuple.destinationPort) }
+            }
+    }
+
     /// Whether a machine is asked by its own address from where its floating one is used.
     private func asksFloating(_ tuple: ConnectionTuple, _ from: String) -> Bool {
         [1, 6, 17, 132].contains(tuple.ipProtocol)
@@ -180,7 +195,7 @@ struct TranslationModel {
                 real.destination = target.first
                 if let ports = target.ports { real.destinationPort = ports.first }
                 isRedirected = true
-            } else if isTarget(tuple) || asksFloating(tuple, from), mayBegin {
+            } else if isTarget(tuple) || mayBeTarget(tuple) || asksFloating(tuple, from), mayBegin {
                 // Answers of that machine to those who ask for it and to those who are sent there look alike.
                 (isRedirected, isDirect) = (true, true)
             }

@@ -24,7 +24,7 @@ package struct TrackingPlan: Sendable {
     private static let firstZone: UInt16 = 0x8000
 
     /// A plan that tracks nothing, for a cluster that isn't yet upgraded to a format with connection tracking in the datapath.
-    package init() {}
+    package init() { (scope.isAllowed, scope.hasRecords, scope.lendsBlocks) = (false, false, false) }
 
     package init(
         _ fabric: Fabric, bound: some Sequence<PortPath>, _ zones: Zones = .many, hasRecords: Bool = true,

@@ -18,13 +18,13 @@ package struct TrackingScope: Sendable, Equatable {
     }
 
     /// Whether the cluster is upgraded to a format in which all nodes understand the tracking marks in tunnel keys.
-    package var isAllowed = false
+    package var isAllowed = true
     /// Whether the cluster is upgraded to a format in which all nodes replicate entries as records. Until then, rows own all
     /// connections that begin on this host.
-    package var hasRecords = false
+    package var hasRecords = true
     var hasOlderNodes: Bool { isAllowed && !hasRecords }
     /// Whether the cluster is upgraded to a format in which all nodes support lent blocks (``blocksFormat``).
-    package var lendsBlocks = false
+    package var lendsBlocks = true
     var tracksEqualRoutes: Bool { lendsBlocks }
     /// Whether the topology has mirrors or captures, which may want copies of replies after NAT.
     package var hasMirrors = false
