@@ -125,7 +125,10 @@ package struct WorkerRights {
 extension Port {
     /// Whether it leads to one workload, and not to another device or an external network.
     fileprivate var isOfPlainWorkload: Bool {
-        kind == .bridge && peer == nil && segment == nil && vxlan == nil && card == nil && !isMonitor
+        switch role {
+        case .workload, .hostAttachment: kind == .bridge
+        case .link, .segment, .vxlan, .sharedNIC, .uplink, .daemon, .hostEgress, .monitor, .routerInterface: false
+        }
     }
 
     fileprivate var isOfPod: Bool { owner == KubernetesCluster.owner }

@@ -80,10 +80,11 @@ extension MapAnswer.Device {
             counts[facts.hosts.state(of: port), default: 0] += 1
             let own = facts.topology.security(of: port)
             security.insert(own)
-            if own.isEmpty, port.isOfWorkload { ungrouped += 1 }
-            if port.kind == .router && port.host != nil || port.segment != nil || port.vxlan != nil || port.card != nil
-            {
-                exits.append(port.path.name)
+            switch port.role {
+            case .workload: if own.isEmpty { ungrouped += 1 }
+            case .segment, .vxlan, .sharedNIC: exits.append(port.path.name)
+            case .uplink, .daemon, .hostEgress, .routerInterface: if port.host != nil { exits.append(port.path.name) }
+            case .link, .hostAttachment, .monitor: break
             }
         }
         exits.sort()

@@ -23,15 +23,20 @@ package enum PortSide: UInt8, Sendable, Comparable {
     private static let cardNames = ["eth", "en", "em", "ib", "wl", "bond", "team", "vlan"]
 
     package init(_ port: Port) {
-        guard let interface = port.interface, !port.isMonitor else {
+        guard let interface = port.interface else {
             self = .machine
             return
         }
-        if port.segment != nil || port.vxlan != nil || port.card != nil || port.uplink != nil
-            || port.owner == Port.attachmentOwner
-        {
-            self = .outside
-        } else if port.owner != nil || port.uuid != nil || Self.machineNames.contains(where: interface.hasPrefix)
+        switch port.role {
+        case .link, .monitor: self = .machine
+        case .segment, .vxlan, .sharedNIC, .hostAttachment, .uplink: self = .outside
+        case .workload, .daemon, .hostEgress, .routerInterface: self.init(port, boundTo: interface)
+        }
+    }
+
+    /// The side of a port whose role doesn't tell what its interface leads to.
+    private init(_ port: Port, boundTo interface: String) {
+        if port.owner != nil || port.uuid != nil || Self.machineNames.contains(where: interface.hasPrefix)
             || interface.utf8.dropLast(4).last == UInt8(ascii: "-") && interface == port.path.labInterface
         {
             self = .machine

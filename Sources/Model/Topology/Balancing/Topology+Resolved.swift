@@ -128,10 +128,6 @@ extension Port {
     /// The owner of ports that `selvage attach` makes.
     package static let attachmentOwner = "attach"
 
-    package var isOfWorkload: Bool {
-        kind == .bridge && peer == nil && segment == nil && vxlan == nil && card == nil && owner != Self.attachmentOwner
-    }
-
     /// The first address of each family, configured or else leased.
     package func serverAddresses(_ leases: LeaseLookup) -> [IPAddress] {
         let all = addresses.map(\.address) + (container == nil ? leases(path) : [])

@@ -68,7 +68,7 @@ extension Topology {
             let (waits, remedy) = (
                 "has a pending binding to \(next.interface) of \(next.host)", "use selvage bind to bind it immediately"
             )
-            if port.kind == .router || port.vxlan != nil || port.segment != nil {
+            if !port.mayAwaitBinding {
                 found.add(path, "\(waits), but is not a workload port", remedy: remedy)
             } else if hosts[next.host] == nil {
                 found.add(path, "host \(next.host) does not exist", remedy: "selvage get hosts lists them")
@@ -76,6 +76,15 @@ extension Topology {
                 found.add(path, "\(waits), which another port also uses", remedy: "an interface belongs to one port")
             }
             taken.append(next)
+        }
+    }
+}
+
+extension Port {
+    fileprivate var mayAwaitBinding: Bool {
+        switch role {
+        case .workload, .link, .sharedNIC, .hostAttachment: kind == .bridge
+        case .segment, .vxlan, .uplink, .daemon, .hostEgress, .monitor, .routerInterface: false
         }
     }
 }

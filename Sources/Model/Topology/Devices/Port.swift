@@ -126,7 +126,10 @@ package struct Port: Sendable, Equatable {
     /// may lead to many stations, which bridges learn individually.
     package var learnsMAC: Bool {
         guard kind == .bridge, case .exterior = attachment, case .access = vlan else { return false }
-        return !(addresses.isEmpty && security.isEmpty) && segment == nil && vxlan == nil
+        switch role {
+        case .workload, .sharedNIC, .hostAttachment: return !(addresses.isEmpty && security.isEmpty)
+        case .link, .segment, .vxlan, .uplink, .daemon, .hostEgress, .monitor, .routerInterface: return false
+        }
     }
 
     package mutating func forgetMAC() {

@@ -35,14 +35,13 @@ extension NodeReports {
         }
         let running = Set(((try? LinkCache.links()) ?? []).filter { $0.flags & UInt32(IFF_RUNNING) != 0 }.map(\.name))
         var workloads: [String] = []
-        for port in ports
-        where port.isEnabled && !port.isMonitor && !port.path.isOutside && !port.path.isDaemon
-            && port.owner != Port.attachmentOwner && port.uplink == nil && !topology.ports.shared.contains(port.path)
-        {
-            if port.kind == .router || port.card != nil || port.vxlan != nil {
+        for port in ports where port.isEnabled {
+            switch port.role {
+            case .workload: if port.interface.map(running.contains) == true { workloads.append("\(port.path)") }
+            case .routerInterface, .sharedNIC, .vxlan:
                 roles.append(.init(kind: "gateway port", name: "\(port.path)", canMove: false))
-            } else if port.interface.map(running.contains) == true {
-                workloads.append("\(port.path)")
+            // These are listed above, or serve only this host.
+            case .uplink, .daemon, .segment, .monitor, .hostEgress, .hostAttachment, .link: break
             }
         }
         return HostRoles(
