@@ -57,6 +57,9 @@ struct Distinctions {
             gap = Gap(
                 tenant: key.tenant, text: "\(key) matches MACs, VLANs or DSCP: only one value of each was analyzed")
         }
+        if conditions.contains(where: { $0.tcpFlags?.value.distinguishesECN == true }) {
+            gap = Gap(tenant: key.tenant, text: "\(key) matches ECN flags: only handshakes without ECN were analyzed")
+        }
     }
 
     static func all(in model: Topology, of region: Region) -> [Tag: Distinctions] {
@@ -98,6 +101,14 @@ struct Distinctions {
             }
         }
         return found
+    }
+}
+
+extension FlagsMatch {
+    /// Whether it tells a handshake that negotiates ECN (RFC 3168 section 6.1.1) from one that doesn't.
+    fileprivate var distinguishesECN: Bool {
+        let ecn: UInt16 = 0xc0
+        return mask & ecn != 0 && (value ^ TCPFlags.syn) & mask & ~(ecn | TCPFlags.ack) == 0
     }
 }
 
