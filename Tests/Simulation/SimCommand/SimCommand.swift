@@ -45,6 +45,7 @@ struct SimCommand: AsyncParsableCommand {
     @Flag(help: "With --tracking: announced VIPs and three uplinks, whose clients change between edges.") var edges =
         false
     @Flag(help: "With --tracking: paused and starved nodes, and brief total loss.") var stalls = false
+    @Flag(help: "With --tracking: print a hash of each seed's packets, to compare two builds.") var digests = false
 
     @Option(help: "Perform a file of Tests/Simulation/Scenarios.") var scenario: String?
     @Flag(help: "With --tracking and --replay, or --scenario: print a short scenario that fails too.") var shrink =
@@ -129,6 +130,14 @@ struct SimCommand: AsyncParsableCommand {
         for name in fault where !known.contains(name) { throw ValidationError("no such bug: \(name)") }
         if let watch, replay == nil || !(flows && watched != nil || tracking && UInt16(watch) != nil) {
             throw ValidationError("--watch needs --replay, and CLIENT:PORT with --flows or PORT with --tracking")
+        }
+        if tracking, digests {
+            for seed in from..<from + seeds {
+                let world = trackingWorld(seed, fault, tells: false)
+                let result = world.live() == nil ? "passed" : "failed"
+                print("seed \(seed): \(String(world.packetDigest, radix: 16)), \(result)")
+            }
+            return
         }
         if let replay {
             let outcome = live(replay, fault, tells: true)

@@ -55,6 +55,8 @@ final class TrackingCluster {
     /// What has left by any port since the last ``inject(_:from:)``, and what captures have seen.
     private(set) var arrivals: [Arrival] = []
     private(set) var captured: [ConnectionTuple] = []
+    /// A hash of all frames that hosts have sent so far, to ports and through tunnels, in order.
+    private(set) var packetDigest: UInt64 = 0
     let bug: TrackingWorld.Bug?
     let clock = FlowWorld.Clock()
     var random: SeededRandom
@@ -138,6 +140,7 @@ final class TrackingCluster {
     }
 
     private func sendThroughTunnel(_ header: TunnelHeader, _ frame: [UInt8]) {
+        digest(frame, to: mix(header.destination.high ^ header.destination.low, UInt64(header.id)))
         guard let host = hosts.first(where: { $0.address == header.destination }), !loses(loss.tunnels) else { return }
         if let stalled, stalled.kind == .totalLoss && stalled.host.address == header.source { return }
         if isStalled(host, by: .userspacePause, .totalLoss) { return }
@@ -147,6 +150,7 @@ final class TrackingCluster {
 
     private func note(output frame: [UInt8], at path: PortPath?, _ host: FlowHost) {
         guard let path else { return }
+        digest(frame, to: Tag.port(path).bits)
         let key = Self.key(of: frame)
         if key.etherType == EtherType.arp || key.ipProtocol == IPProtocol.icmpv6 && key.sourcePort == 135 {
             // Only the uplink has neighbors that the topology doesn't know.
@@ -160,6 +164,11 @@ final class TrackingCluster {
         } else if key.ipFragment != FragmentKind.later {
             arrivals.append((path, Self.quotedTuple(in: frame, key) ?? key.tuple))
         }
+    }
+
+    private func digest(_ frame: [UInt8], to destination: UInt64) {
+        // FNV-1a.
+        packetDigest = frame.reduce(packetDigest ^ destination) { ($0 ^ UInt64($1)) &* 0x100_0000_01b3 }
     }
 
     private static func quotedTuple(in frame: [UInt8], _ key: FlowKey) -> ConnectionTuple? {

@@ -69,6 +69,7 @@ package final class TrackingWorld {
     var ports: TrackingPorts { run.ports }
     var violation: String? { run.failures.first { $0.exemption == nil }?.text }
     package var counts: [String: Int] { run.counts }
+    package var packetDigest: UInt64 { cluster.packetDigest }
 
     /// The lines so far.
     package var scenario: Scenario { Scenario(lines: run.lines.map(\.text), hasEdges: hasEdges, seed: seed) }
