@@ -36,9 +36,9 @@ public protocol Datapath: AnyObject, Sendable {
     /// Whether the datapath keeps the frames of a port's interface from the host's own stack.
     func isGuarded(_ port: PortNumber) -> Bool
 
-    /// Drops tunnel packets of all other outer sources, before the flow table; `nil`, as at first, accepts all. This doesn't cover
-    /// ``tunnelInterfaces``.
-    func setTunnelSources(_ sources: Set<IPv4Address>?)
+    /// Drops tunnel packets of all other outer sources, before the flow table. Until the first call, all are accepted. This
+    /// doesn't cover ``tunnelInterfaces``.
+    func setTunnelSources(_ sources: Set<IPv4Address>)
 
     /// Interfaces of the kernel that receive this datapath's tunnel packets. ``HostBoundary`` checks the sources there.
     var tunnelInterfaces: [String] { get }

@@ -189,13 +189,13 @@ package struct HostBoundary: Sendable {
 
     // MARK: - Tunnels
 
-    /// Limits the kernel's tunnel interfaces to these outer sources; `nil` accepts all.
-    package mutating func setTunnels(_ interfaces: [String], sources: Set<IPv4Address>?) {
+    /// Limits the kernel's tunnel interfaces to these outer sources.
+    package mutating func setTunnels(_ interfaces: [String], sources: Set<IPv4Address>) {
         tunnels = [:]
         for name in interfaces {
             let index = DroppedErrors.unlessGone("a tunnel accepts all sources") { try route.index(of: name) }
             guard let index else { continue }
-            tunnels[index] = sources.map(InterfaceFilters.Rule.tunnel)
+            tunnels[index] = .tunnel(sources: sources)
         }
         enforce()
     }

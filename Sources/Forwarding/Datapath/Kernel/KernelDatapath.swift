@@ -200,7 +200,7 @@ package final class KernelDatapath: Datapath, @unchecked Sendable {  // `control
     package func isGuarded(_ port: PortNumber) -> Bool { true }
 
     /// Does nothing: all tunnel packets arrive by ``tunnelInterfaces``.
-    package func setTunnelSources(_ sources: Set<IPv4Address>?) {}
+    package func setTunnelSources(_ sources: Set<IPv4Address>) {}
 
     package var tunnelInterfaces: [String] { [Self.greInterface, Self.vxlanInterface].filter(interfaceExists) }
 

@@ -207,7 +207,7 @@ package final class UserspaceDatapath: Datapath {
 
     package func isGuarded(_ port: PortNumber) -> Bool { state.withLock { $0.ports[port]?.interface?.passing != nil } }
 
-    package func setTunnelSources(_ sources: Set<IPv4Address>?) {
+    package func setTunnelSources(_ sources: Set<IPv4Address>) {
         let check = SourceCheck(sources)
         for worker in workers { perform(on: worker) { $0.receiver.sources = check } }
     }
