@@ -255,7 +255,7 @@ extension Simulator {
         if router.translation >= 0 {
             guard translateSource(place, toward: next, packet) else { return }
             // Behind a tenant's own SNAT, rules see its result, as for any other client.
-            if let client = current.published, !client.isReply, key.ipSource != client.address,
+            if let client = current.published, key.ipSource != client.address,
                 !Transit.isEntry(key.ipSource)
             {
                 current.published = nil

@@ -106,7 +106,7 @@ extension Topology {
             """
     }
 
-    /// Objects that name the addresses which version 0.4.0 gave the clients of published ports.
+    /// Objects that name the transit network. Up to version 0.7, such rules also matched external clients of published ports.
     private func transitRules(of tenant: String) -> [String] {
         guard outsideRouters.contains(where: { $0.path.tenant == tenant }) else { return [] }
         var named: [(key: ObjectKey, networks: [Prefix])] = addressGroups.values(of: tenant).map {
@@ -127,8 +127,8 @@ extension Topology {
             named.compactMap { key, networks in
                 networks.filter(Transit.contains).min().map {
                     """
-                    \(key): \($0) matches clients of published ports regardless of their address; use the clients' \
-                    real networks instead
+                    \(key): \($0) matches no external client of a published port; use the clients' real networks \
+                    instead
                     """
                 }
             }

@@ -11,8 +11,6 @@ package struct AddressGroupView {
     /// Whether the first interval holds members.
     package var ipv4BeginsWithMembers: Bool
     package var ipv6BeginsWithMembers: Bool
-    /// Whether a member lies within the transit network.
-    package var namesTransit: Bool
 }
 
 /// An address group as sorted intervals. A lookup is one binary search.
@@ -22,12 +20,9 @@ final class AddressGroupProgram: @unchecked Sendable {  // written in `init` onl
 
     convenience init(_ group: AddressGroup) { self.init(.addressGroup(group.path), group.members) }
 
-    convenience init(_ tag: Tag, _ members: Set<Prefix>) {
-        self.init(tag, sorted: members.sorted(), namesTransit: members.contains(where: Transit.contains))
-    }
+    convenience init(_ tag: Tag, _ members: Set<Prefix>) { self.init(tag, sorted: members.sorted()) }
 
-    /// - Parameter namesTransit: only rules read it.
-    init(_ tag: Tag, sorted members: [Prefix], namesTransit: Bool = false) {
+    init(_ tag: Tag, sorted members: [Prefix]) {
         func bounds(_ family: AddressFamily) -> (bounds: [UInt64], count: Int, begins: Bool) {
             var ends: [(at: (UInt64, UInt64), isStart: Bool)] = []
             var bounds: [UInt64] = []
@@ -69,7 +64,7 @@ final class AddressGroupProgram: @unchecked Sendable {  // written in `init` onl
         let (four, six) = (bounds(.ipv4), bounds(.ipv6))
         view = AddressGroupView(
             tag: tag, ipv4: intervals(four), ipv6: intervals(six), ipv4BeginsWithMembers: four.begins,
-            ipv6BeginsWithMembers: six.begins, namesTransit: namesTransit)
+            ipv6BeginsWithMembers: six.begins)
         self.arena = arena
     }
 }

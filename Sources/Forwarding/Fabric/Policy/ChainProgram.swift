@@ -50,10 +50,6 @@ package struct ChainEntry: Sendable {
     package var extraStart: Int32
     package var freeCount: Int32
     package var extraCount: Int32
-    /// The address dimensions in which its rule names the transit network.
-    package var transitDimensions: UInt16 = 0
-    /// Whether its rule matches particular source addresses.
-    package var namesSources = false
 }
 
 /// A condition that is checked for a single entry, without bitmaps.
@@ -94,8 +90,6 @@ package struct ChainView {
     package var rows: UnsafePointer<UInt64>
     /// TCP flags that any entry reads.
     package var flagsMask: UInt16
-    /// The union of ``ChainEntry/transitDimensions``.
-    package var transitDimensions: UInt16
     package var domains: Unmanaged<ChainDomains>?
 }
 
@@ -173,9 +167,7 @@ package final class ChainProgram: @unchecked Sendable {  // written in `init` on
         view = ChainView(
             tag: tag, count: source.entries.count, words: words, entries: arena.keep(source.entries),
             extras: arena.keep(source.extras), tags: arena.keep(source.tags), dimensions: arena.keep(dimensions),
-            rows: arena.keep(rows),
-            flagsMask: source.flagsMask, transitDimensions: source.entries.reduce(0) { $0 | $1.transitDimensions },
-            domains: domains.map(Unmanaged.passUnretained))
+            rows: arena.keep(rows), flagsMask: source.flagsMask, domains: domains.map(Unmanaged.passUnretained))
         self.arena = arena
     }
 }

@@ -72,18 +72,10 @@ struct ChainSource {
                 parts.extras.append((extra, []))
                 domains.append(patterns)
             }
-            var entry = ChainEntry(
+            let entry = ChainEntry(
                 dimensions: 0, action: rule.action, target: rule.target, rule: Int32(rule.place), extraStart: 0,
                 freeCount: 0, extraCount: 0)
-            let condition = rule.condition
-            for (dimension, match) in [(Dimension.source, condition.sources), (.destination, condition.destinations)]
-            where rule.action != .translate && match?.value.contains(where: Transit.contains) == true {
-                entry.transitDimensions |= dimension.bit
-            }
-            if !condition.isInverted {
-                entry.namesSources =
-                    condition.sourceGroup?.isInverted == false
-                    || condition.sources.map { !$0.isInverted && $0.value.allSatisfy { $0.length > 0 } } == true
+            if !rule.condition.isInverted {
                 add(entry, parts.sets, parts.extras)
                 continue
             }

@@ -13,7 +13,6 @@ package struct FrontendRecord: Sendable {
     /// The hosts that may announce it. Empty: all; `nil`: none.
     package var announcers: Set<String>?
     package var source: Frontend.Source
-    package var workload: PortPath?
 }
 
 /// The endpoints of one router's frontends.
@@ -119,8 +118,7 @@ extension FrontendRecord {
         }
         self.init(
             target: target, externalPool: frontend.externalPool.map(poolIndex) ?? target.pool,
-            clients: frontend.clients, announcers: frontend.isAnnounced ? frontend.hosts : nil, source: frontend.source,
-            workload: frontend.workload)
+            clients: frontend.clients, announcers: frontend.isAnnounced ? frontend.hosts : nil, source: frontend.source)
     }
 }
 

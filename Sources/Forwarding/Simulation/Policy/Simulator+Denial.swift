@@ -36,7 +36,7 @@ extension Simulator {
         {
             denial.names = senderNames
         }
-        if let published = current.published, !published.isReply { denial.tuple.source = published.address }
+        if let published = current.published { denial.tuple.source = published.address }
         verdict.trace[verdict.trace.count - 1].denial = denial
     }
 }

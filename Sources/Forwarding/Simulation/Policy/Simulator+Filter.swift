@@ -28,7 +28,7 @@ extension Simulator {
         -> Bool
     {
         if chain < 0 { return true }
-        switch current.published?.isReply == false ? runForPublished(chain, place) : run(chain, place, 0) {
+        switch run(chain, place, 0) {
         case .accept, .end, .translate: return true
         case .drop:
             drop(.filtered, at: port)
@@ -63,7 +63,6 @@ extension Simulator {
         depend(on: chain.tag)
         let words = chain.words
         guard words > 0 else { return .end }
-        if chain.transitDimensions & Dimension.destination.bit != 0 { findPublishedReply(place) }
         current.ruleSteps &+= words
         let bits = scratch + current.scratchTop
         current.scratchTop += words
@@ -90,7 +89,6 @@ extension Simulator {
                 continue
             }
             verdict.rules.append(RuleReference(chain: index, rule: entry.rule))
-            if entry.namesSources { current.published?.hasMatchedSource = true }
             if isTracing, verdict.rules.count <= Chain.rulesPerChain {
                 noteRule(RuleReference(chain: index, rule: entry.rule))
             }
@@ -138,11 +136,6 @@ extension Simulator {
             let number = left.trailingZeroBitCount
             left &= left - 1
             read |= 1 &<< UInt16(truncatingIfNeeded: number)
-            if current.published?.dimension.rawValue == number {
-                narrowByClient(chain, bits)
-                if bits[at >> 6] &>> UInt64(truncatingIfNeeded: at) & 1 == 0 { return false }
-                continue
-            }
             let row = chain.rows + row(number, chain, place) &* chain.words
             var word = at >> 6
             repeat {
@@ -178,7 +171,7 @@ extension Simulator {
             verdict.mask.bits.words[10] |= 0xfc << 8
             return view.values.firstRow + view.values.find(UInt64(key.ipTOS >> 2))
         case .destination?: return address(view, key.ipDestination, isIP, isSource: false)
-        case .source?: return address(view, key.ipSource, isIP, isSource: true)
+        case .source?: return address(view, sourceInRules, isIP, isSource: true)
         case .destinationPort?:
             guard hasReadablePorts else { return view.absentRow }
             return port(view, key.destinationPort, shift: 16)
@@ -218,7 +211,7 @@ extension Simulator {
         }
     }
 
-    mutating func address(_ view: DimensionView, _ address: IPAddress, _ isIP: Bool, isSource: Bool) -> Int {
+    private mutating func address(_ view: DimensionView, _ address: IPAddress, _ isIP: Bool, isSource: Bool) -> Int {
         guard isIP else { return view.absentRow }
         let index: Int
         let bits: Int
@@ -293,8 +286,8 @@ extension Simulator {
         case .destinationMAC:
             verdict.mask.bits.words[7] |= extra.mask
             return (key.etherDestination.bits & extra.mask == extra.value) != extra.isInverted
-        case .sourceGroup: return isInGroup(extra, place, isSource: true)
-        case .destinationGroup: return isInGroup(extra, place, isSource: false)
+        case .sourceGroup: return isInGroup(extra, isSource: true)
+        case .destinationGroup: return isInGroup(extra, isSource: false)
         case .domains: return wasResolved(extra, chain, place)
         }
     }
@@ -320,22 +313,13 @@ extension Simulator {
         return false
     }
 
-    private mutating func isInGroup(_ extra: ChainExtra, _ place: FilterContext, isSource: Bool) -> Bool {
+    private mutating func isInGroup(_ extra: ChainExtra, isSource: Bool) -> Bool {
         guard key.etherType == EtherType.ipv4 || key.etherType == EtherType.ipv6, extra.reference >= 0 else {
             return extra.whenAbsent
         }
         let group = fabric.tables.policy.groups[Int(extra.reference)]
         depend(on: group.tag)
-        if group.namesTransit, !isSource { findPublishedReply(place) }
-        var address = isSource ? key.ipSource : key.ipDestination
-        if let client = current.published, client.isReply != isSource {
-            address = client.address
-            depend(on: .members(of: group.tag))
-            if group.namesTransit, let transit = client.transit, group.holds(transit).isMember {
-                address = transit
-                current.published?.hasUsedTransit = true
-            }
-        }
+        let address = isSource ? sourceInRules : key.ipDestination
         let isMember: Bool
         let bits: Int
         if address.family == .ipv4 {
