@@ -36,7 +36,6 @@ extension Agent {
     /// See `ReplicatedNode.forAnalysis`.
     package func forAnalysis(_ stored: Topology) -> Topology {
         var topology = stored.withLeases(leases)
-        topology.assumptions.hidesClients = !isTrackingAllowed
         topology.assumptions.hostAddresses = hostAddresses.withLock { $0 }
         return topology
     }

@@ -92,8 +92,6 @@ package final class Agent: Sendable {
     let prober: PathProber
     let collector: ConnectionCollector
     let collectorSignal: CollectorSignal
-    /// The cluster's command format.
-    let format = Atomic<UInt8>(0)
     /// The addresses of all hosts, as far as the node knows them. Only analysis reads them.
     package let hostAddresses = Mutex<[String: Set<IPAddress>]>([:])
     package let captures = Captures()

@@ -63,7 +63,6 @@ extension PacketThread {
 
     /// Sends a machine another server's answer. Its addresses are stored first, because the machine may connect at once.
     func deliverForwarded(_ answer: [UInt8], to question: NameQuestion, _ thread: any DatapathThread) {
-        guard state.storesNames else { return deliver(answer, to: question, thread, generation: 0) }
         var news: Set<Tag> = []
         var newEntries = NewLogEntries()
         let port = question.client.port

@@ -202,7 +202,7 @@ package final class FlowReplication: Sendable {
         }
     }
 
-    /// Ends the unknown tags of a reply, to say that the peer has sent all that it has. Versions up to 0.5 ignore it, and send none.
+    /// Ends the unknown tags of a reply, to say that the peer has sent all that it has.
     private static func receipt(for keys: [UInt8]) -> Tag {
         // FNV-1a.
         Tag(bits: keys.reduce(0xcbf2_9ce4_8422_2325) { ($0 ^ UInt64($1)) &* 0x100_0000_01b3 })

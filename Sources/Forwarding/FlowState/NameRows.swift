@@ -74,7 +74,6 @@ final class NameShares: Sendable {
     }
     private let counts = Mutex(Counts())
     /// Whether all nodes of the cluster can read these rows.
-    let isEnabled = Atomic(false)
 
     @Sendable func note(_ row: ResolvedName, _ old: ResolvedName.Terms?, _ new: ResolvedName.Terms?) {
         counts.withLock { counts in
@@ -110,10 +109,6 @@ final class NameShares: Sendable {
 }
 
 extension StateTable {
-    /// Whether resolved names are stored. Nodes of earlier versions can't read their rows.
-    package var storesNames: Bool { nameShares.isEnabled.load(ordering: .relaxed) }
-    package func setStoresNames(_ isEnabled: Bool) { nameShares.isEnabled.store(isEnabled, ordering: .relaxed) }
-
     package func names(of answer: ResolvedName.Answer, at port: Tag) -> [String] {
         names.keys(of: Tag.names(of: answer, at: port).bits).compactMap {
             $0.port == port && $0.answer == answer ? $0.name : nil

@@ -24,13 +24,13 @@ package enum RowKind: UInt8, Sendable, CaseIterable {
     case group = 8
     /// Routes learned by the daemons of uplinks (``RouteKey``).
     case route = 9
-    /// Copies of conntrack entries (``EntryRecord``), from ``TunnelKeys/recordsFormat`` on.
+    /// Copies of conntrack entries (``EntryRecord``).
     case entry = 10
-    /// Loans of SNAT ports (``LoanKey``), from the same format on.
+    /// Loans of SNAT ports (``LoanKey``).
     case loan = 11
-    /// Lent blocks of SNAT ports (``BlockKey``), from command format 16 on.
+    /// Lent blocks of SNAT ports (``BlockKey``).
     case block = 12
-    /// DNS names that ports have resolved (``ResolvedName``), from the same format on.
+    /// DNS names that ports have resolved (``ResolvedName``).
     case name = 13
 }
 

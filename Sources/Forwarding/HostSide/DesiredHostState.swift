@@ -22,7 +22,6 @@ package struct DesiredHostState: Sendable, Equatable {
         var addresses: [IPAddress]
         /// Destinations that the router may send elsewhere than to the host.
         var routed: [Prefix]
-        /// Empty before ``TunnelKeys/trackingFormat``.
         var frontends: [Frontend] = []
         /// The provider addresses at this host.
         var providerRanges: [Prefix] = []
@@ -72,8 +71,6 @@ package struct DesiredHostState: Sendable, Equatable {
     /// The published VIP objects of all hosts. Comparing this table is cheap, unlike filtering it.
     var vips = NamedTable<VIP>()
     var vipEntries: [IPAddress] = []
-    /// Whether all nodes can continue each other's connections to announced VIPs: see ``TunnelKeys/recordsFormat``.
-    package var sharesVIPConnections = true
     let host: String
     /// Containers whose published ports none of their networks leads to.
     var unreachable: [PortPath] = []
@@ -95,8 +92,7 @@ package struct DesiredHostState: Sendable, Equatable {
     /// The ports whose listeners it needs.
     package var contestedPorts: [PublishedPort] { publishedTargets.filter { !$0.isReserved }.flatMap(\.ports) }
 
-    /// - Parameter hasEntryAddresses: whether the cluster has ``TunnelKeys/trackingFormat``.
-    package init(_ topology: Topology, host: String, hasEntryAddresses: Bool = true) {
+    package init(_ topology: Topology, host: String) {
         self.host = host
         let ports = topology.ports(on: host, where: \.concernsHost)
         for port in ports {
@@ -121,10 +117,8 @@ package struct DesiredHostState: Sendable, Equatable {
         let containers = ports.filter { !$0.published.isEmpty }
         for router in topology.forwards(host) ? topology.outsideRouters : [] {
             add(router, topology, host)
-            if hasEntryAddresses {
-                egresses[egresses.count - 1].frontends = topology.publishedFrontends(
-                    of: router, on: host, containers: containers)
-            }
+            egresses[egresses.count - 1].frontends = topology.publishedFrontends(
+                of: router, on: host, containers: containers)
         }
         addContainers(containers, topology)
         if isEmpty { return }

@@ -7,7 +7,7 @@ import Wire
 /// for other firewalls' sake. But it may have missed any part of a connection, so no rule here depends on it.
 extension HostPlan {
     /// A host that has stopped publishing a VIP still sends the replies of idle connections.
-    var hasUntranslatedReplies: Bool { desired.sharesVIPConnections && !desired.vips.isEmpty }
+    var hasUntranslatedReplies: Bool { !desired.vips.isEmpty }
 
     /// Other firewalls drop invalid packets.
     static let forgiveInvalid = "ct state invalid notrack"

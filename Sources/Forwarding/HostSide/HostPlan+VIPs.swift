@@ -21,7 +21,6 @@ extension HostPlan {
         basis.hostAddresses = environment.nodeAddresses.union(desired.tunnelAddresses).union(own)
         basis.reserved =
             environment.nodePorts + desired.tunnelPorts.map { Listener(ipProtocol: IPProtocol.udp, port: $0) }
-        basis.sharesConnections = desired.sharesVIPConnections
         vips.update(desired.vips, basis)
         network.vips = vips.targets
         announceable = Set(vips.announced.keys).subtracting(basis.hostAddresses.union(knownAddresses))

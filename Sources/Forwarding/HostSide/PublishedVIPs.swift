@@ -15,7 +15,6 @@ struct PublishedVIPs {
         var entries: [DevicePath: [IPAddress]] = [:]
         var hostAddresses: Set<IPAddress> = []
         var reserved: [Listener] = []
-        var sharesConnections = false
     }
 
     /// The VIPs that one rule matches. Rules are spread over several chains, because a change rewrites a whole chain.
@@ -77,7 +76,7 @@ struct PublishedVIPs {
             if entryPorts[group]?.isEmpty == true { entryPorts[group] = nil }
             rules[group] = nil
             guard vip.isAnnounced, !address.isUnspecified else { continue }
-            if basis.sharesConnections, !basis.hostAddresses.contains(address) {
+            if !basis.hostAddresses.contains(address) {
                 targets[frontend]?.isAnnounced = true
                 if isPresent {
                     untranslated[group, default: []].insert(frontend)

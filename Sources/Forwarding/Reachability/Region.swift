@@ -167,27 +167,22 @@ struct Region {
         }
     }
 
-    /// The sets of addresses that filters compare sources and destinations with, on the way to a workload.
-    var ruleAddresses: (sources: [Addresses], destinations: [Addresses]) {
-        guard whole.assumptions.hidesClients || !whole.assumptions.awaited.isEmpty else { return ([], []) }
+    /// The sets of addresses that filters compare destinations with, on the way to a workload.
+    var ruleDestinations: [Addresses] {
+        guard !whole.assumptions.awaited.isEmpty else { return [] }
         let rules =
             conditions
             + all(\.securityGroups).flatMap { group in
                 group.inward.map { (group.path.tenant, $0.condition(isInward: true) { $0 }) }
             }
-        func sets(_ networks: KeyPath<Condition, Match<Set<Prefix>>?>, _ group: KeyPath<Condition, Match<String>?>)
-            -> [Addresses]
-        {
-            rules.flatMap { tenant, rule in
-                [
-                    rule[keyPath: networks]?.value,
-                    rule[keyPath: group].flatMap {
-                        whole.addressGroups[DevicePath(tenant: tenant, name: $0.value)]?.members
-                    },
-                ]
-            }.compactMap { $0.map(Addresses.init(networks:)) }
-        }
-        return (sets(\.sources, \.sourceGroup), sets(\.destinations, \.destinationGroup))
+        return rules.flatMap { tenant, rule in
+            [
+                rule.destinations?.value,
+                rule.destinationGroup.flatMap {
+                    whole.addressGroups[DevicePath(tenant: tenant, name: $0.value)]?.members
+                },
+            ]
+        }.compactMap { $0.map(Addresses.init(networks:)) }
     }
 
     /// Every set of addresses that a decision can depend on, except the addresses of single machines.

@@ -88,26 +88,17 @@ extension Search {
     /// Notes what the model lacks of the ways from hosts to some servers.
     func notePublishedGaps(of servers: [Terminal], hasStrangers: Bool) {
         let whole = region.whole
-        let published = Set(region.publishedPorts.flatMap(region.servers))
         let attached = Set(region.machines.filter { $0.owner == Port.attachmentOwner }.map(\.path.device))
-        let named = region.ruleAddresses
+        let named = region.ruleDestinations
         for server in servers {
             let path = server.port.path
             func add(_ text: String) { prober.gaps.insert(Gap(tenant: server.tenant, text: text)) }
             if hasStrangers, !server.port.published.isEmpty, attached.contains(path.device) {
                 add("ports published through a host attachment to \(path.device) weren't analyzed")
             }
-            if hasStrangers, whole.assumptions.hidesClients, !named.sources.isEmpty,
-                server.declared.contains(where: published.contains)
-            {
-                let text = "rules don't see the clients of published ports until you run selvage cluster upgrade"
-                for mayHideWays in [true, false] {
-                    prober.gaps.insert(Gap(tenant: server.tenant, text: text, mayHideWays: mayHideWays))
-                }
-            }
             let range = Addresses(
                 whole.assumptions.awaited[path, default: []].map { $0.first.number..<$0.last.number + 1 })
-            if named.destinations.contains(where: { !$0.isDisjoint(range) && !range.isSubset(of: $0) }) {
+            if named.contains(where: { !$0.isDisjoint(range) && !range.isSubset(of: $0) }) {
                 add("\(path) has no lease yet, and the rules depend on which address it gets")
             }
         }

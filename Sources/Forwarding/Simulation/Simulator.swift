@@ -150,9 +150,7 @@ package struct Simulator: ~Copyable {
     /// Simulates a packet that came in at an exterior port of this host.
     package mutating func simulate(_ packet: borrowing SimulatedPacket, at port: PortIndex) {
         if let pass = packet.key.trackingPass, pass.kind != .sent { return simulateLookedUp(packet, pass) }
-        if scope.isAllowed { return simulateWithZones(packet, at: port) }
-        walk(packet, at: port)
-        if packet.key.recirculationID != 0 { includePass(at: port) }
+        simulateWithZones(packet, at: port)
     }
 
     @inline(__always)

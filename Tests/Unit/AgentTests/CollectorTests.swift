@@ -24,8 +24,7 @@ import Wire
         private(set) var now: UInt64 = 10 * second
 
         init(
-            limit: Int? = nil, _ settings: String = "", hasRecords: Bool = true,
-            activity: @escaping @Sendable () -> UInt64? = { nil }
+            limit: Int? = nil, _ settings: String = "", activity: @escaping @Sendable () -> UInt64? = { nil }
         ) throws {
             tracker = UserspaceTracker(limit: limit)
             collector = ConnectionCollector(
@@ -33,7 +32,7 @@ import Wire
             fabric = try Self.fabric(settings)
             let lifetimes = fabric.topology.settings["t"].map { [Wire.Tag.tenant("t"): ConnectionLifetimes($0)] }
             state.set(connections: [:], translations: [:], lifetimes: lifetimes ?? [:])
-            follow(fabric, hasRecords: hasRecords)
+            follow(fabric)
         }
 
         static func fabric(_ settings: String = "", serverGroup: String = "", clientHost: String = "h1") throws
@@ -55,9 +54,9 @@ import Wire
             return Fabric(try draw(text + tenant("t", settings) + tenant("u", "")).withClusterKeys, localHost: "h1")
         }
 
-        func follow(_ fabric: Fabric, hasRecords: Bool = true) {
+        func follow(_ fabric: Fabric) {
             self.fabric = fabric
-            scope = TrackingPlan(fabric, bound: fabric.localPorts.map(fabric.path), hasRecords: hasRecords).scope
+            scope = TrackingPlan(fabric, bound: fabric.localPorts.map(fabric.path)).scope
             collector.follow(fabric, scope, nil, now: now)
             collector.settle()
             collector.step(now: now)
@@ -249,14 +248,6 @@ import Wire
         host.follow(try Host.fabric(clientHost: "h2"))
         host.follow(try Host.fabric())
         #expect(host.entries(of: "u").count == 10 && host.ports.count == 4086)
-    }
-
-    @Test func `before the cluster's upgrade, inherited entries become reservations and no record is written`() throws {
-        let host = try Host(hasRecords: false)
-        host.open([1])
-        host.wait(seconds: 1)
-        #expect(host.entries().map(\.label.isReservation) == [true] && host.recorded.isEmpty)
-        #expect(host.state.connections(limit: 9) { _ in true }.map(\.life.phase) == [.open])
     }
 
     @Test(arguments: [

@@ -59,7 +59,6 @@ import Wire
         topology = try draw("hosts: { h1: { address: 192.0.2.1 } }\ntenants:\n" + Self.tenant("t") + Self.tenant("u"))
         paths = topology.ports.values.filter { $0.host != nil }.map(\.path).sorted()
         scene = Scene(topology)
-        scene.state.setStoresNames(true)
     }
 
     private func port(_ path: String) throws -> Port { try #require(PortPath(path).flatMap { topology.ports[$0] }) }

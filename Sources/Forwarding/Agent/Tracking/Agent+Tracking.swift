@@ -38,23 +38,12 @@ final class CollectorSignal: Sendable {
 }
 
 extension Agent {
-    /// Sets the format that the cluster is upgraded to, which decides what the datapath may track. Takes effect with the next
-    /// topology. Doesn't block.
-    package func setFormat(_ format: UInt8) {
-        self.format.store(format, ordering: .relaxed)
-        state.setStoresNames(format >= DomainPattern.format)
-    }
-
-    package var isTrackingAllowed: Bool { format.load(ordering: .relaxed) >= TunnelKeys.trackingFormat }
-
     /// Writes the records of the open connections in the datapath now, without waiting for a sweep.
     @available(*, noasync)
     package func collectConnections() { collector.collectAll(now: monotonicNanoseconds()) }
 
     /// The number of ports whose connections the datapath tracks.
-    package var trackedPorts: Int {
-        control.withLock { $0.tracking.scope.hasRecords ? $0.tracking.scope.zones.count : 0 }
-    }
+    package var trackedPorts: Int { control.withLock { $0.tracking.scope.zones.count } }
 
     package var barrierCounters: BarrierCounters { collector.counters }
 
@@ -97,22 +86,18 @@ extension Agent {
     /// Updates the ports whose connections the datapath tracks. Returns the tags of those that changed.
     func reconcileTracking(_ control: inout Control) -> Set<Tag> {
         let old = control.tracking.scope
-        if isTrackingAllowed {
-            let noTable = TrackingPlan.Zones.noTable(missingModules: datapath.missingTrackerModules.map(\.rawValue))
-            let zones: TrackingPlan.Zones? = DroppedErrors.attempt("new connections take the slow path") {
-                guard let tracker = datapath.tracker else { return noTable }
-                return tracker.hasZones ? .many : .shared(hostNetworks: try RouteNetlink().addresses().map(\.network))
-            }
-            control.tracking.plan = TrackingPlan(
-                control.fabric, bound: control.numbers.keys, zones ?? noTable,
-                hasRecords: format.load(ordering: .relaxed) >= TunnelKeys.recordsFormat,
-                lendsBlocks: format.load(ordering: .relaxed) >= TrackingScope.blocksFormat,
-                hostsByOrigin: Dictionary(control.peers.map { ($1.stampOrigin, $0) }, uniquingKeysWith: min))
+        let noTable = TrackingPlan.Zones.noTable(missingModules: datapath.missingTrackerModules.map(\.rawValue))
+        let zones: TrackingPlan.Zones? = DroppedErrors.attempt("new connections take the slow path") {
+            guard let tracker = datapath.tracker else { return noTable }
+            return tracker.hasZones ? .many : .shared(hostNetworks: try RouteNetlink().addresses().map(\.network))
         }
+        control.tracking.plan = TrackingPlan(
+            control.fabric, bound: control.numbers.keys, zones ?? noTable,
+            hostsByOrigin: Dictionary(control.peers.map { ($1.stampOrigin, $0) }, uniquingKeysWith: min))
         let scope = control.tracking.scope
         collector.follow(control.fabric, scope, control.replication, peers: control.peers, now: monotonicNanoseconds())
         announceMissingZones(&control)
-        return scope.changes(from: old, localPorts: control.numbers.keys.map(Tag.port))
+        return scope.changes(from: old)
     }
 
     private func makeRoomForRows(now: UInt64) {

@@ -87,8 +87,7 @@ extension ConnectionCollector {
         let view = view.withLock { $0 }
         barrier.zones = barrier.zones.filter { view.keys[$0] == $1 }
         let awaited = view.peers.filter { state.canReach(.host($0.key)) && !state.isStopped(.host($0.key)) }.values
-        var isComplete =
-            !view.scope.hasRecords || omissions.contains(.recordRequests) || view.fabric.topology.hosts.count < 2
+        var isComplete = omissions.contains(.recordRequests) || view.fabric.topology.hosts.count < 2
         if !isComplete, let replication = view.replication {
             let ports = barrier.zones.count > Self.maxRequests ? [0] : barrier.zones.values.sorted()
             let requests =
@@ -132,12 +131,12 @@ extension ConnectionCollector {
     }
 
     private func open(_ zones: [UInt16: UInt32], now: UInt64) {
-        let (tags, hasRecords) = view.withLock { view in
+        let tags = view.withLock { view in
             let zones = zones.filter { view.keys[$0] == $1 && !view.closed.contains($0) }
-            return (zones.compactMapValues { view.fabric.port(ofKey: $0).map(view.fabric.tag) }, view.scope.hasRecords)
+            return zones.compactMapValues { view.fabric.port(ofKey: $0).map(view.fabric.tag) }
         }
         for (zone, key) in zones where tags[zone] != nil {
-            Sentinel(zone: zone, port: key, hasRecords: hasRecords).add(to: tracker, now: now)
+            Sentinel(zone: zone, port: key).add(to: tracker, now: now)
         }
         view.withLock { view in
             state.changeGates {
@@ -306,21 +305,13 @@ extension ConnectionCollector {
             {
                 return false
             }
-            // A cluster in the format of version 0.5.0 has no records: sweeps copy clients' entries to rows, and a barrier
-            // builds reservations from those rows. Keep a client's entry that still exists, because it is more accurate than
-            // that copy.
-            if entry.label.isClient, entry.label.isReservation, rival.label.isClient,
-                !view.withLock({ $0.scope.hasRecords })
-            {
-                return false
-            }
         }
         rivals.forEach(tracker.remove)
         return tracker.add(entry, now: now)
     }
 
     /// Builds reservations for connections that rows own and that have no record, because they began at a port without a zone, or
-    /// under an earlier version.
+    /// come from a journal that has no records.
     func reservations(for rows: [TranslationTable.Record], in zones: Set<UInt16>, _ batch: inout Batch)
         -> [DatapathConnection]
     {
@@ -347,7 +338,7 @@ extension ConnectionCollector {
                 // finished connection's tuple to a new connection that has no record yet, and the reservation would displace
                 // that one.
                 let keepsSource = row.original.source == row.reply.destination
-                let hasServerEntry = view.scope.hasRecords && !row.life.isFinished && keepsSource
+                let hasServerEntry = !row.life.isFinished && keepsSource
                 for (zone, tenant) in hasServerEntry ? zoneOfAddress[row.reply.source] ?? [] : []
                 where tenant == .tenant(router.tenant) {
                     let (tuple, label) = (
@@ -370,8 +361,8 @@ extension ConnectionCollector {
         return entries
     }
 
-    /// Adds reservations for the SNAT connections that rows own. They lack one if they began before the cluster was upgraded to
-    /// lent blocks. This also runs after a node's start, which may follow such an upgrade.
+    /// Adds reservations for the SNAT connections that rows own. This runs once after a node's start, because the
+    /// journal of a version without lent blocks has such connections without a reservation.
     func addSNATReservations(now: UInt64) {
         guard !mayLendPorts else { return }
         withBatch(now) { batch in
@@ -387,9 +378,9 @@ extension ConnectionCollector {
     /// Closes the zones that have lost their sentinel, so that a barrier restores them. Without `inAllZones`, one zone is checked
     /// first, which is enough to detect a flush of the whole table.
     func noticeFlush(inAllZones: Bool = false, now: UInt64) {
-        let (keys, hasRecords) = view.withLock { ($0.keys, $0.scope.hasRecords) }
+        let keys = view.withLock { $0.keys }
         let sentinels = keys.lazy.filter { [state] in !state.isRestoring($0.value) }.map {
-            Sentinel(zone: $0.key, port: $0.value, hasRecords: hasRecords)
+            Sentinel(zone: $0.key, port: $0.value)
         }
         guard inAllZones || sentinels.first?.isIn(tracker, now: now) == false else { return }
         var lost: [Sentinel] = []
@@ -397,7 +388,7 @@ extension ConnectionCollector {
             if sentinel.isIn(tracker, now: now) { sentinel.renew(in: tracker, now: now) } else { lost.append(sentinel) }
         }
         let tags = view.withLock { view in
-            lost.removeAll { view.keys[$0.zone] != $0.port || view.scope.hasRecords != hasRecords }
+            lost.removeAll { view.keys[$0.zone] != $0.port }
             if lost.isEmpty { return [Tag]() }
             view.closed.formUnion(lost.map(\.zone))
             view.trustsOwnRecords = true

@@ -18,7 +18,6 @@ extension ConnectionCollector {
     ///
     /// - Parameter hosts: the number of hosts that write these records for one barrier, and so share `maxClosed`.
     func publishClosed(sharedBy hosts: Int = 1, _ batch: inout Batch) {
-        guard batch.view.scope.hasRecords else { return }
         let fabric = batch.view.fabric
         let entries = batch.closedEntries.filter { !$0.label.isReservation && $0.isConsistent }
         for entry in latestOfEachTenant(entries, limit: Self.maxClosed / max(1, hosts), batch.view) {

@@ -88,7 +88,7 @@ extension ConnectionCollector {
         // Publish nothing from a zone that a barrier is restoring. Its entries are either copies of records, or were
         // committed just after a flush, perhaps with another NAT choice. Publishing those would overwrite the records being
         // restored.
-        guard view.scope.hasRecords, batch.hasRows || !found.label.isReservation, let port = view.port(found.zone),
+        guard batch.hasRows || !found.label.isReservation, let port = view.port(found.zone),
             !state.isRestoring(fabric.ports[Int(port.value)].tunnelKey)
         else { return }
         guard found.isConsistent else { return remove(found, &batch) }
@@ -144,7 +144,7 @@ extension ConnectionCollector {
     /// Publishes a claim for an unanswered server's entry that is about to be lost. The records of two colliding requests look
     /// alike, so only this entry tells which request the server has accepted.
     func publishClaim(_ entry: DatapathConnection, _ batch: inout Batch) {
-        guard batch.view.scope.hasRecords, !entry.phase.isAnswered, !entry.label.isDNS, entry.label.peer != 0,
+        guard !entry.phase.isAnswered, !entry.label.isDNS, entry.label.peer != 0,
             batch.claims < Self.maxHalfOpen, let port = batch.view.port(entry.zone)
         else { return }
         batch.claims += 1
@@ -278,7 +278,6 @@ extension ConnectionCollector {
         else { return false }
         batch.news.formUnion(news)
         batch.sendFirst(toHostOf: record.label.peer)
-        guard batch.view.scope.hasRecords else { return true }
         var reserved = record
         (reserved.label.peer, reserved.claimant) = (TrackingLabel.reservationPeer, TrackingLabel.reservationPeer)
         reserved.lifetimeSeconds = lifetimeSeconds(of: reserved)
@@ -294,7 +293,7 @@ extension ConnectionCollector {
             visit(.all, &batch) { entry, batch in
                 guard batch.view.departed[entry.zone] != nil else { return }
                 if entry.label.isClient, let port = batch.view.port(entry.zone), !entry.isFinishedQuery {
-                    if batch.view.scope.hasRecords, batch.view.fabric.isTrackable(port) {
+                    if batch.view.fabric.isTrackable(port) {
                         publish(entry, &batch)
                         if entry.phase == .closed { batch.closedEntries.append(entry) }
                     } else if !entry.label.isReservation {

@@ -53,10 +53,6 @@ extension ConnectionCollector {
                     return
                 }
                 guard enforceLifetime(of: entry, at: port, &batch), entry.label.isClient else { return }
-                guard batch.view.scope.hasRecords else {
-                    if !entry.label.isReservation { handOver(entry, &batch) }
-                    return
-                }
                 let key = EntryKey(owner: batch.view.fabric.trackingID(of: port), entry.tuple)
                 let name = Tag.entry(key.tuple, sentBy: key.owner)
                 if scope == .all {

@@ -64,9 +64,8 @@ package final class ConnectionCollector: Sendable {
         var trustsOwnRecords = false
         var settledAt: UInt64 = 0
         var needsReview = false
-        /// Whether connections that rows translate by SNAT may still lack reservations, as after the cluster's upgrade to
-        /// lent blocks. No SNAT ports are lent meanwhile, because a zone could give such a connection's tuple to a new
-        /// entry.
+        /// Whether connections that rows translate by SNAT may still lack reservations, as after a node's start. No
+        /// SNAT ports are lent meanwhile, because a zone could give such a connection's tuple to a new entry.
         var lacksSNATReservations = false
 
         var isIdle: Bool { keys.isEmpty && departed.isEmpty }
@@ -159,19 +158,19 @@ package final class ConnectionCollector: Sendable {
             view.keys = keys.filter { view.departed[$0.key] == nil }
             (view.fabric, view.scope, view.replication, view.peers) = (fabric, scope, replication, peers)
             view.settledAt = now + Self.settlingTime
-            view.needsReview = view.needsReview || scope.hasRecords != old.scope.hasRecords
-            view.lacksSNATReservations = view.lacksSNATReservations || scope.lendsBlocks && !old.scope.lendsBlocks
+            // This is the node's first topology, and the table may have entries of its previous run.
+            if old.fabric.localHost.isEmpty { (view.needsReview, view.lacksSNATReservations) = (true, true) }
             return old
         }
         state.setLocalHost(.host(fabric.localHost))
         // A zone is passing to another port. Empty it now, so that the new port doesn't inherit the previous port's entries.
         if view.withLock({ $0.keys.count < keys.count }) { progress.withLock { _ in releaseDeparted(now: now) } }
-        let gained = keys.filter { old.keys[$0.key] != $0.value || scope.hasRecords != old.scope.hasRecords }
+        let gained = keys.filter { old.keys[$0.key] != $0.value }
         let unused = view.withLock { $0.unusedPorts }
         let isStart = old.fabric.topology.hosts.isEmpty
         var closed: [UInt16: UInt32] = [:]
         for (zone, key) in gained {
-            let sentinel = Sentinel(zone: zone, port: key, hasRecords: scope.hasRecords)
+            let sentinel = Sentinel(zone: zone, port: key)
             if unused.contains(key) {
                 sentinel.add(to: tracker, now: now)
             } else if !isStart || !sentinel.isIn(tracker, now: now) {

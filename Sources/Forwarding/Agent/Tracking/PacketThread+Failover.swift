@@ -107,7 +107,7 @@ extension PacketThread {
 
     /// The record of the last simulated packet's connection, if the entry of another port owns it.
     private func movedConnection(of key: FlowKey, at port: PortIndex) -> StoredRecord? {
-        guard epoch.tracking.hasRecords, !key.isSYN else { return nil }
+        guard !key.isSYN else { return nil }
         if epoch.fabric.ports[Int(port.value)].isOutside, !epoch.fabric.isExternal(key.tuple, at: port) { return nil }
         // Case: a reply to a connection that came in at an edge whose host is now unreachable.
         if let found = state.liveRecord(of: key.tuple, sentBy: epoch.fabric.trackingID(of: port)),

@@ -102,7 +102,7 @@ extension PacketThread {
                 hasNAT: record.hasNAT,
                 isOwnedByRows: record.value.label.isReservation, isHalfOpen: record.value.phase.isHalfOpen)
         }
-        evidence.namesOwner = epoch.tracking.hasRecords && label.peer != 0
+        evidence.namesOwner = label.peer != 0
         evidence.hasLostEdge = simulator.verdict.obstacle == .lostEdge
         evidence.contradictsReservation = label.isReservation && contradictsReservation(key)
         return evidence
@@ -113,7 +113,7 @@ extension PacketThread {
     /// Builds the query for an entry that may own the connection of the last simulated packet, which was simulated with rows.
     private func entryQuery(for packet: borrowing UpcallPacket, at port: PortIndex) -> EntryQuery? {
         let key = packet.key
-        guard epoch.tracking.hasRecords, !key.isSYN, !isArrival(key), key.ipFragment != FragmentKind.later, !key.hasVLAN
+        guard !key.isSYN, !isArrival(key), key.ipFragment != FragmentKind.later, !key.hasVLAN
         else { return nil }
         let bytes = UnsafeRawBufferPointer(packet.bytes)
         let ofError = Simulator.tupleOfErrorSender(

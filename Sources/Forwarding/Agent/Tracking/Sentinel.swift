@@ -7,10 +7,6 @@ struct Sentinel {
     var zone: UInt16
     /// The tunnel key of the zone's port.
     var port: UInt32
-    /// Whether the cluster's format included records when the zone was filled. A zone filled without them lacks the servers'
-    /// reservations. The flag is part of the sentinel's label, so when `selvage cluster upgrade` enables records, the old
-    /// sentinel no longer matches, and a barrier restores the zone.
-    var hasRecords: Bool
 
     /// No real connection has this tuple, because routers and security groups forward no packet from or to the unspecified
     /// address.
@@ -30,7 +26,8 @@ struct Sentinel {
 
     private func entry(now: UInt64) -> DatapathConnection {
         var label = TrackingLabel(isClient: false, peer: port)
-        label.nextHopMAC = MACAddress(bits: hasRecords ? 2 : 1)
+        // Sentinels outlive the node in the kernel, so another value here would make an upgrade restore every zone.
+        label.nextHopMAC = MACAddress(bits: 2)
         return DatapathConnection(zone: zone, Self.tuple, translated: Self.tuple, label, used: now)
     }
 

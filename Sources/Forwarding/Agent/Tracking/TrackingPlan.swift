@@ -23,21 +23,18 @@ package struct TrackingPlan: Sendable {
     /// The lowest conntrack zone for ports. Egress links use lower zones.
     private static let firstZone: UInt16 = 0x8000
 
-    /// A plan that tracks nothing, for a cluster that isn't yet upgraded to a format with connection tracking in the datapath.
-    package init() { (scope.isAllowed, scope.hasRecords, scope.lendsBlocks) = (false, false, false) }
+    /// The plan before the first topology, in which no port has a zone.
+    package init() {}
 
     package init(
-        _ fabric: Fabric, bound: some Sequence<PortPath>, _ zones: Zones = .many, hasRecords: Bool = true,
-        lendsBlocks: Bool = true, hostsByOrigin: [UInt16: String] = [:]
+        _ fabric: Fabric, bound: some Sequence<PortPath>, _ zones: Zones = .many, hostsByOrigin: [UInt16: String] = [:]
     ) {
         let topology = fabric.topology
-        (scope.isAllowed, scope.hasRecords, scope.hasMirrors) = (true, hasRecords, !fabric.tables.mirrors.isEmpty)
-        scope.lendsBlocks = hasRecords && lendsBlocks
+        scope.hasMirrors = !fabric.tables.mirrors.isEmpty
         // Whether anything in the topology may read connection state.
         let isNeeded =
             !topology.securityGroups.isEmpty || !topology.chains.isEmpty
-            || fabric.routers.contains { $0.translation >= 0 }
-            || scope.lendsBlocks && fabric.routers.contains { $0.hopPort == RouterRecord.manyHopPorts }
+            || fabric.routers.contains { $0.translation >= 0 || $0.hopPort == RouterRecord.manyHopPorts }
         guard isNeeded else { return }
         addEntryHosts(fabric)
         scope.hostsByOrigin = hostsByOrigin
@@ -88,17 +85,12 @@ package struct TrackingPlan: Sendable {
 extension TrackingScope {
     /// The tags of the flows that must be simulated again when this scope replaces `old`, for example because a port has
     /// gained or lost its zone.
-    package func changes(from old: TrackingScope, localPorts: @autoclosure () -> [Tag]) -> Set<Tag> {
+    package func changes(from old: TrackingScope) -> Set<Tag> {
         var tags: Set<Tag> = []
         if zones != old.zones {
             tags.formUnion(Set(zones.keys).union(old.zones.keys).filter { zones[$0] != old.zones[$0] })
         }
-        if (isAllowed, hasRecords, lendsBlocks) != (old.isAllowed, old.hasRecords, old.lendsBlocks) {
-            tags.formUnion(localPorts())
-        }
-        if (hasRecords, hasMirrors, entryHosts, hostsByOrigin) != (
-            old.hasRecords, old.hasMirrors, old.entryHosts, old.hostsByOrigin
-        ) {
+        if (hasMirrors, entryHosts, hostsByOrigin) != (old.hasMirrors, old.entryHosts, old.hostsByOrigin) {
             tags.insert(Self.tag)
         }
         return tags

@@ -52,7 +52,6 @@ extension Simulator {
     /// firewall or NAT. The server's entry names the edge where requests came in, so replies can take the route back to that
     /// edge without a row that pins the next hop.
     mutating func trackRoute() {
-        guard scope.tracksEqualRoutes else { return }
         readAssumption()
         assumed?.tracksRoute = true
     }
@@ -94,9 +93,7 @@ extension Simulator {
             }
             == true
             && !verdict.translations.contains(where: \.keepsSource)
-        guard assumed != nil || wasHandedOver || tracesSpreadRoute, scope.hasRecords, original.isTrackable else {
-            return nil
-        }
+        guard assumed != nil || wasHandedOver || tracesSpreadRoute, original.isTrackable else { return nil }
         assumed?.isSpread = true
         let bits = Self.spreadBits
         verdict.mask.includeSource(prefix: 128)

@@ -79,7 +79,7 @@ extension Simulator {
         mutating get {
             var label = TrackingLabel(isClient: true, peer: TrackingLabel.reservationPeer)
             (label.clientMAC, label.nextHopMAC) = (original.etherSource, original.etherDestination)
-            if scope.lendsBlocks, let use = translationInPlaceOfBlock, original.ipFragment != FragmentKind.later,
+            if let use = translationInPlaceOfBlock, original.ipFragment != FragmentKind.later,
                 !original.hasVLAN
             {
                 // If the packet has matched an entry, copy that entry's target. Any target but `rowsTarget` tells

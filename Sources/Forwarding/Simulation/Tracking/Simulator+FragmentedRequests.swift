@@ -30,7 +30,7 @@ extension Simulator {
     /// - Returns: for a local server, its port and the tuple that the caller has to reserve; otherwise `nil`.
     package mutating func requestServerReservation() -> (server: PortIndex, tuple: ConnectionTuple)? {
         let isPlain = isPlainFragmentedRequest
-        guard scope.hasRecords, let delivery = isPlain ? soleDelivery : deliveryReservedAtServer, !delivery.key.hasVLAN,
+        guard let delivery = isPlain ? soleDelivery : deliveryReservedAtServer, !delivery.key.hasVLAN,
             zoneObstacle(at: delivery.port) == nil
         else { return nil }
         guard case .remote(let host, let key) = verdict.outputs[0].destination else {

@@ -26,7 +26,7 @@ extension Simulator {
     mutating func translateToLentPort(
         _ request: SourceRequest?, _ view: UnsafePointer<TranslationView>, _ place: FilterContext
     ) -> Bool {
-        guard scope.hasRecords, let request, let assumption = assumed, assumption.role != .reply,
+        guard let request, let assumption = assumed, assumption.role != .reply,
             !current.translating.isRedirected, verdict.translations.isEmpty, hasOwnSource(key.ipSource)
         else { return obstruct(.sourceNAT) }
         verdict.mask.includeSource(prefix: 128)
@@ -59,7 +59,7 @@ extension Simulator {
         var request = wanted
         request.redirected = redirectedPorts(for: request, view)
         depend(on: request.borrowerTag)
-        let block = scope.lendsBlocks && !isBlockFull ? presetBlock(for: request) ?? state.openBlock(for: request) : nil
+        let block = isBlockFull ? nil : presetBlock(for: request) ?? state.openBlock(for: request)
         // Make the packet take a conntrack lookup first, so that an existing connection keeps the SNAT port of its entry or
         // rows. DNS queries of a client without a block have no entry or reservation to find, so they skip the lookup.
         if block != nil || !isDNS(key) || state.hasBlock(for: request) { readAssumption() }
@@ -68,7 +68,7 @@ extension Simulator {
             apply(loan)
             return true
         }
-        if scope.lendsBlocks, key.isSYN || key.ipProtocol == IPProtocol.udp { blockRequest = request }
+        if key.isSYN || key.ipProtocol == IPProtocol.udp { blockRequest = request }
         guard isNew, let block else { return false }
         apply(block)
         return true
@@ -177,7 +177,7 @@ extension Simulator {
     /// Whether the last simulated request, which rows translate with SNAT, needs a reservation. Without one, a lent block's flow
     /// could take the connection's packets for a new connection, and give them another SNAT port.
     package var reservesSNAT: Bool {
-        mutating get { scope.lendsBlocks && translationInPlaceOfBlock?.original.needsSNATReservation == true }
+        mutating get { translationInPlaceOfBlock?.original.needsSNATReservation == true }
     }
 
     // MARK: - Replies
@@ -186,7 +186,6 @@ extension Simulator {
     /// only rows can translate the packet.
     @inline(never)
     mutating func steerToBorrower(_ place: FilterContext) -> Bool {
-        guard scope.hasRecords else { return obstruct(.sourceNAT) }
         let reply = key.tuple
         let preset = assumed?.block.flatMap { $0.router == place.device && $0.address == reply.destination ? $0 : nil }
         if let block = preset ?? blockOfDestination(place) {

@@ -54,7 +54,7 @@ extension Simulator {
         let port = portRecords[Int(index.value)]
         let kind = TunnelKeys.Tracked(rawValue: (tunnelKey ^ port.tunnelKey) & TunnelKeys.Tracked.mask) ?? .request
         includeArrival()
-        if scope.isAllowed, TunnelKeys.isReturned(tunnelKey) { return reportCollision(at: index, kind) }
+        if TunnelKeys.isReturned(tunnelKey) { return reportCollision(at: index, kind) }
         let host = scope.entryHosts[IPAddress(high: key.tunnelSourceWords.0, low: 0, family: .ipv4)]
         if kind == .edge, host == nil || scope.zones[port.tag] == nil || !key.isTrackable, !removeEdgeHeader() {
             return
@@ -62,11 +62,11 @@ extension Simulator {
         // If the port has moved, this host relays the packet, and the new host takes this host for its sender. A collision
         // check there would name the wrong claimant. So mark a request that needs one as a reply, which the new host looks up
         // but never commits.
-        let relayed = scope.hasRecords ? TunnelKeys.Tracked.reply.rawValue : 0
+        let relayed = TunnelKeys.Tracked.reply.rawValue
         arrive(
             packet, at: index.value, key: kind.isArbitrated ? tunnelKey ^ kind.rawValue | relayed : tunnelKey)
 
-        if kind == .reserved || kind == .request, key.ipFragment == FragmentKind.first, scope.hasRecords {
+        if kind == .reserved || kind == .request, key.ipFragment == FragmentKind.first {
             return arriveFragmented(at: index, kind, from: host)
         }
         guard verdict.outputs.first?.destination == .local(index), key.isTrackable else { return }
@@ -263,7 +263,7 @@ extension Simulator {
             // reply doesn't say by which edge it came in, so the rules must allow it from every edge that it could have used.
             let isUnconfirmed = mayBeUnconfirmedReply(peer.key.reply, at: peer.port)
             let mayLackState = isUnconfirmed && verdict.translations.isEmpty || reply.ipProtocol == IPProtocol.udp
-            let isStatelessRequest = scope.tracksEqualRoutes && readsNoState
+            let isStatelessRequest = readsNoState
             isAllowed = mayLackState || isStatelessRequest
             for edge in [peer.port] + (isUnconfirmed ? fabric.failoverPeers(of: peer.port) : []) where isAllowed {
                 var sent = peer.key.reply

@@ -27,8 +27,7 @@ extension Simulator {
         var key: FlowKey
     }
 
-    /// Simulates a packet from a port, in a cluster whose datapaths may track connections.
-    @inline(never)
+    /// Simulates a packet from a port: by the port's zone if it has one, and otherwise by rows.
     mutating func simulateWithZones(_ packet: borrowing SimulatedPacket, at port: PortIndex) {
         let zone = scope.zones.isEmpty ? nil : scope.zones[portRecords[Int(port.value)].tag]
         if !packet.key.isTrackable {
@@ -115,7 +114,7 @@ extension Simulator {
 
     /// Whether a port has moved to another host. Call this for a port whose packets still arrive on this host.
     private func isLingering(_ port: PortIndex) -> Bool {
-        scope.hasRecords && fabric.ports[Int(port.value)].attachment == .remote
+        fabric.ports[Int(port.value)].attachment == .remote
     }
 
     /// Drops a packet from a port that has moved to another host, if it would begin a translated connection that needs a
@@ -244,7 +243,6 @@ extension Simulator {
             // reply.
             verdict.copies.removeSubrange((found.copiesBeforeNAT ?? verdict.copies.count)...)
         } else {
-            guard scope.hasRecords else { return .oldFormat }
             let anyEdge = acceptsAnyEdge(found, from: port, to: delivery)
             if found.isSpread, !anyEdge { return .equalRoutes }
             guard var commit = clientCommit(to: delivery, in: zone, found) else { return .severalTranslations }
@@ -342,7 +340,7 @@ extension Simulator {
     /// finds a collision.
     @inline(never)
     private mutating func reserveAtServer() {
-        guard scope.hasRecords, original.isTrackable, verdict.packets.isEmpty, verdict.fragmentSize == 0,
+        guard original.isTrackable, verdict.packets.isEmpty, verdict.fragmentSize == 0,
             let delivery = deliveryReservedAtServer, !delivery.key.hasVLAN, zoneObstacle(at: delivery.port) == nil
         else { return }
         var tracking = Tracking()

@@ -103,7 +103,7 @@ extension Simulator {
             let features = scope.missingKernelFeatures.joined(separator: " and ")
             return ("slow path: the node tracks the connection, because this host's kernel lacks \(features)", nil)
         } else {
-            obstacle = scope.isAllowed ? .port : .oldFormat
+            obstacle = .port
         }
         if let obstacle { return ("slow path: the node tracks the connection, because \(obstacle.rawValue)", nil) }
         var detail = ""

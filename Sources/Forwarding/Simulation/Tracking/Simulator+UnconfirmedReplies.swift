@@ -14,7 +14,7 @@ extension Simulator {
     /// Whether the last simulated request belongs to an outbound connection whose replies may come in by any edge.
     mutating func acceptsAnyEdge(_ found: Assumption, from client: PortIndex, to delivery: Delivery) -> Bool {
         if found.lentTarget != nil { return true }
-        return scope.hasRecords && verdict.translations.isEmpty && !found.readsTranslations
+        return verdict.translations.isEmpty && !found.readsTranslations
             && !portRecords[Int(client.value)].isRouter && fabric.isNamedEdge(delivery.port, hasNAT: false)
             && hasClientPorts(original, asReply: false)
     }
@@ -37,7 +37,7 @@ extension Simulator {
     /// Whether a packet without an entry may be an unconfirmed reply, judging by its edge and port numbers. Doesn't consider
     /// lent ports.
     mutating func mayBeUnconfirmedReply(_ packet: FlowKey, at port: PortIndex) -> Bool {
-        scope.hasRecords && !packet.isSYN && packet.destinationPort >= Self.firstFreePort
+        !packet.isSYN && packet.destinationPort >= Self.firstFreePort
             && packet.sourcePort < Self.firstFreePort && fabric.isNamedEdge(port, hasNAT: false)
     }
 

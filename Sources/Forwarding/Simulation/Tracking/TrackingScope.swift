@@ -4,8 +4,8 @@ import FlowTables
 import Topology
 import Wire
 
-/// The ports whose connections a host's datapath tracks, and the tracking features that the cluster supports. A flow that depends
-/// on a port's zone is tagged with that port. A flow that depends on any other field here is tagged with ``tag``.
+/// The ports whose connections a host's datapath tracks. In the default scope no port has a zone, so rows own all connections. A
+/// flow that depends on a port's zone is tagged with that port. A flow that depends on any other field here is tagged with ``tag``.
 package struct TrackingScope: Sendable, Equatable {
     /// A host that may publish ports.
     package struct EntryHost: Sendable, Equatable {
@@ -17,15 +17,6 @@ package struct TrackingScope: Sendable, Equatable {
         package init(name: String, number: UInt16) { (self.name, self.number) = (name, number) }
     }
 
-    /// Whether the cluster is upgraded to a format in which all nodes understand the tracking marks in tunnel keys.
-    package var isAllowed = true
-    /// Whether the cluster is upgraded to a format in which all nodes replicate entries as records. Until then, rows own all
-    /// connections that begin on this host.
-    package var hasRecords = true
-    var hasOlderNodes: Bool { isAllowed && !hasRecords }
-    /// Whether the cluster is upgraded to a format in which all nodes support lent blocks (``blocksFormat``).
-    package var lendsBlocks = true
-    var tracksEqualRoutes: Bool { lendsBlocks }
     /// Whether the topology has mirrors or captures, which may want copies of replies after NAT.
     package var hasMirrors = false
     /// The kernel modules or options whose absence leaves ports of this host without a zone.
@@ -41,9 +32,6 @@ package struct TrackingScope: Sendable, Equatable {
     package var hostsByOrigin: [UInt16: String] = [:]
 
     package static let tag = Tag(bits: 0x7ac4_0000_0000_003b)
-    /// The first command format in which all nodes know a ``LentBlock``, and create entries for a connection whose only state is
-    /// its choice of a static route.
-    package static let blocksFormat: UInt8 = 16
 
     package init() {}
 }
@@ -88,7 +76,6 @@ package struct Tracking: Sendable {
 
 /// The reason why the node tracks a connection instead of the datapath.
 package enum TrackingObstacle: String, Sendable {
-    case oldFormat = "the cluster isn't upgraded yet"
     case otherPacket = "it isn't TCP or UDP without a VLAN tag"
     case port =
         "a port has a service chain, is in a stateful port group with ports of other devices, or has no conntrack zone"

@@ -13,15 +13,12 @@ extension Simulator {
         else { return tuple }
         let unique = use.isReturn ? use.reply : use.reply.reversed
         if knownConnection(unique, zone: place.device, flags: 0) != nil { return unique }
-        // Versions up to 0.5 share the row.
-        return !scope.hasRecords || knownConnection(tuple, zone: place.device, flags: 0) != nil ? tuple : unique
+        return knownConnection(tuple, zone: place.device, flags: 0) != nil ? tuple : unique
     }
 
     /// Gives the rows that the router's chains have proposed for a new connection its changed port.
     mutating func separateFirewallRows(of use: TranslationUse) {
-        guard scope.hasRecords, let first = current.translating.firstConnection, let seen = use.tupleInChains else {
-            return
-        }
+        guard let first = current.translating.firstConnection, let seen = use.tupleInChains else { return }
         for index in first..<verdict.connections.count
         where verdict.connections[index].zone == use.zone && verdict.connections[index].tuple == seen {
             verdict.connections[index] = ConnectionUse(

@@ -9,8 +9,9 @@ import Wire
 /// and would answer it directly, from an address that the client didn't contact. So the bridge between them sends such answers to
 /// the router.
 ///
-/// Replies to direct connections look the same, so these get a row as well. Version 0.4.0 keeps none, and recognizes hairpin replies
-/// by a port below ``Simulator/firstFreePort``. So a router that decides by rows moves the client's port there.
+/// Replies to direct connections look the same, so these get a row as well. Direct SCTP connections get none, and the bridge
+/// recognizes their hairpin replies by a port below ``Simulator/firstFreePort``. So a router that decides by rows moves the
+/// client's port there.
 extension Simulator {
     /// Lowest port that systems use for connections they open: 32,768 for Linux, 49,152 for others (RFC 6335 section 6).
     static let firstFreePort: UInt16 = 0x8000
@@ -50,13 +51,12 @@ extension Simulator {
         return true
     }
 
-    private var notesDirectNeighbors: Bool { mutating get { scope.isAllowed && key.ipProtocol != IPProtocol.sctp } }
+    private var notesDirectNeighbors: Bool { mutating get { key.ipProtocol != IPProtocol.sctp } }
 
     /// Keeps the row of a connection to a server's own address. Returns false if the packet ends here.
     private mutating func noteDirectNeighbor(
         _ view: UnsafePointer<TranslationView>, _ place: FilterContext, _ packet: borrowing SimulatedPacket
     ) -> Bool {
-        guard scope.isAllowed else { return true }
         verdict.mask.include(.ipProtocol)
         verdict.mask.include(.ipFragment)
         if isICMP, key.ipFragment != FragmentKind.later { translateDirectError(view, place) }
@@ -137,7 +137,6 @@ extension Simulator {
     private mutating func findQuoted(_ view: UnsafePointer<TranslationView>, _ place: FilterContext) {
         verdict.isCacheable = false
         guard let quoted = current.quoted, key.ipDestination == quoted.source,
-            scope.isAllowed || quoted.sourcePort < Self.firstFreePort,
             view.pointee.targetPorts.contains(quoted.destination, quoted.destinationPort, quoted.ipProtocol)
         else { return }
         // An answer to the quoted packet would have the reverse tuple.

@@ -34,8 +34,7 @@ extension Simulator {
         if isInternal {
             verdict.mask.includeSource(prefix: 128)
             if !current.translating.isRedirected || current.translating.isDirect,
-                let floating = view.pointee.floating(of: key.ipSource, port: place.outPort),
-                !floating.isOfOtherUplink || !keepsEarlierSource(view, place)
+                let floating = view.pointee.floating(of: key.ipSource, port: place.outPort)
             {
                 depend(on: .direct(key.ipSource, zone: place.device))
                 if state.hasDirect(to: key.ipSource, zone: place.device), !current.translating.isLookedUp {
@@ -104,22 +103,6 @@ extension Simulator {
         }
         let client = fabric.trackingID(of: PortIndex(current.ingressPort))
         return state.record(of: original.tuple, sentBy: client)?.value.label.isReservation == true
-    }
-
-    /// Versions up to 0.5 apply NAT rules at a floating IP's other uplinks. Their connections keep that source.
-    private mutating func keepsEarlierSource(_ view: UnsafePointer<TranslationView>, _ place: FilterContext) -> Bool {
-        depend(on: TrackingScope.tag)
-        if scope.hasOlderNodes { return true }
-        guard hasPorts, key.ipFragment == FragmentKind.none, case .translate = run(view.pointee.sourceChain, place, 0)
-        else { return false }
-        guard assumed == nil else {
-            readAssumption()
-            return false
-        }
-        verdict.connectionTags.append(.translation(key.tuple, zone: place.device))
-        for field in [FlowField.sourcePort, .destinationPort] { verdict.mask.include(field) }
-        verdict.mask.includeDestination(prefix: 128)
-        return state.translation(key.tuple, zone: place.device)?.side == .original
     }
 
     /// Translates the source of a new connection if necessary, and proposes the connection.

@@ -141,13 +141,11 @@ extension Simulator {
         return redirect(to: target, place)
     }
 
-    /// Whether a port has a floating IP's outside clients. Versions up to 0.5 need rows for the replies by other uplinks.
+    /// Whether a port has a floating IP's outside clients.
     mutating func isStateless(_ floating: FloatingRecord, at port: Int32, _ view: UnsafePointer<TranslationView>)
         -> Bool
     {
-        floating.port == port
-            || !scope.hasOlderNodes
-                && view.pointee.floating(of: floating.target, port: port)?.address == floating.address
+        floating.port == port || view.pointee.floating(of: floating.target, port: port)?.address == floating.address
     }
 
     /// Translates a floating address for a client outside. That needs state only at ports that other connections are redirected
@@ -188,7 +186,7 @@ extension Simulator {
     private mutating func noteDirect(
         _ view: UnsafePointer<TranslationView>, _ place: FilterContext, _ packet: borrowing SimulatedPacket
     ) -> Bool {
-        if !(scope.hasRecords ? asksServer(view) : asksTarget(view)) {
+        if !asksServer(view) {
             guard asksFloating(view, place) else { return true }
             if assumed != nil { return obstruct(.floatingOwner) }
         } else if repliesToPublishedPort(view, place), !asksFloating(view, place) {

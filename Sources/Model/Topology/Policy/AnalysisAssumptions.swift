@@ -7,8 +7,6 @@ package struct AnalysisAssumptions: Sendable, Equatable {
     package var leased: [PortPath: Set<IPAddress>] = [:]
     /// For ports that have no lease yet: the ranges that their addresses were picked from.
     package var awaited: [PortPath: [DHCPRange]] = [:]
-    /// Whether hosts replace the addresses of published ports' clients, as they do before ``TunnelKeys/trackingFormat``.
-    package var hidesClients = false
     /// The addresses of hosts, besides those of their tunnels.
     package var hostAddresses: [String: Set<IPAddress>] = [:]
     /// By tenant, for a model that lacks the objects which ``Topology/networksClosedToDomains(of:)`` reads.

@@ -36,8 +36,8 @@ final class TopologyApplier: NodeService {
     private let progress = Mutex(Progress())
     /// Routers whose monitor ports this host stands in for, with the lost hosts. See ``CheckScope``.
     private let standingIn = Mutex<[DevicePath: String]>([:])
-    /// The leases, the cluster format and the removed hosts that the topology in force was derived with.
-    private let inputs = Mutex<(leases: [PortPath: [IPAddress]], format: UInt8, removed: Set<String>)>(([:], 0, []))
+    /// The leases and the removed hosts that the topology in force was derived with.
+    private let inputs = Mutex<(leases: [PortPath: [IPAddress]], removed: Set<String>)>(([:], []))
     /// The ``wantedHostAddresses`` that it was derived with.
     private let hostAddresses = Mutex<[String: Set<IPAddress>]>([:])
     /// When the replica last got a new topology, monotonic nanoseconds.
@@ -78,8 +78,8 @@ final class TopologyApplier: NodeService {
                 }
             },
             Controller("format", on: [.clusterChanged], every: .seconds(1), thread: thread) { [self] _ in
-                let (leases, format, removed) = inputs.withLock { $0 }
-                if (format, removed) != replica.withState({ ($0.format, $0.removedHosts) })
+                let (leases, removed) = inputs.withLock { $0 }
+                if removed != replica.withState({ $0.removedHosts })
                     || wantedHostAddresses != hostAddresses.withLock({ $0 })
                     || leases.contains(where: { agent.leases(at: $0) != $1 })
                 {
@@ -127,22 +127,19 @@ final class TopologyApplier: NodeService {
 
     /// The topology that this host forwards by.
     private func derive(_ stored: Topology) -> Topology {
-        let (format, removed) = replica.withState { ($0.format, $0.removedHosts) }
+        let removed = replica.withState { $0.removedHosts }
         var read: [PortPath: [IPAddress]] = [:]
         func leases(at port: PortPath) -> [IPAddress] {
             if read[port] == nil { read[port] = agent.leases(at: port, in: stored) }
             return read[port] ?? []
         }
         var topology = stored.withOutside(on: agent.host).resolved(on: agent.host, leases: leases)
-        agent.setFormat(format)
-        if format >= TunnelKeys.trackingFormat {
-            topology = topology.withEntryAddresses(on: agent.host, leases: leases)
-        }
+            .withEntryAddresses(on: agent.host, leases: leases)
         for host in removed { topology.hosts[host]?.isRemoved = true }
         let addresses = wantedHostAddresses
         for (host, own) in addresses { topology.hosts[host]?.otherAddresses = own }
         hostAddresses.withLock { $0 = addresses }
-        inputs.withLock { [read] in $0 = (read, format, removed) }
+        inputs.withLock { [read] in $0 = (read, removed) }
         return topology
     }
 

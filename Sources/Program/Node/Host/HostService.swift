@@ -26,7 +26,7 @@ final class HostService: NodeService {
     private let switchesFile: String
     private struct Progress {
         var reconciler: HostReconciler?
-        var desired: (revision: UInt64, generation: UInt64, format: UInt8, value: DesiredHostState)?
+        var desired: (revision: UInt64, generation: UInt64, value: DesiredHostState)?
         var verifier = HostVerifier()
         var servers = HostServers()
         var shares = TrackingShares()
@@ -216,7 +216,7 @@ final class HostService: NodeService {
     @available(*, noasync)
     private func round() throws {
         let generation = replica.reattachments.generation
-        let (topology, format) = (replica.localState.topology, replica.withState { $0.format })
+        let topology = replica.localState.topology
         try progress.withLock { progress in
             var reconciler =
                 progress.reconciler
@@ -225,13 +225,10 @@ final class HostService: NodeService {
                     tool: HostTool { [unowned self] in noteHang(of: $0) })
             defer { progress.reconciler = reconciler }
             let known = progress.desired.flatMap {
-                ($0.revision, $0.generation, $0.format) == (topology.revision, generation, format) ? $0.value : nil
+                ($0.revision, $0.generation) == (topology.revision, generation) ? $0.value : nil
             }
-            var desired =
-                known
-                ?? DesiredHostState(topology, host: agent.host, hasEntryAddresses: format >= TunnelKeys.trackingFormat)
-            desired.sharesVIPConnections = format >= TunnelKeys.recordsFormat
-            progress.desired = (topology.revision, generation, format, desired)
+            let desired = known ?? DesiredHostState(topology, host: agent.host)
+            progress.desired = (topology.revision, generation, desired)
             let areOthersKnown = others.areKnown
             defer { if areOthersKnown { handled.store(topology.revision, ordering: .relaxed) } }
             var isApplied = false

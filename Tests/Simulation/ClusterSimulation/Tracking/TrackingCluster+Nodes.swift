@@ -145,7 +145,7 @@ extension TrackingCluster {
         timers[host.number]?.scope = scope
         timers[host.number]?.fabric = fabric
         let epoch = FlowNode.epoch(host, host.topology, node.replication, others, tracking: scope, fabric: fabric)
-        node.thread.post(.epoch(epoch, changed: changed.union(scope.changes(from: old, localPorts: []))))
+        node.thread.post(.epoch(epoch, changed: changed.union(scope.changes(from: old))))
         node.thread.wake(host.datapath)
     }
 
