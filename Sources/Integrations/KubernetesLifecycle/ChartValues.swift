@@ -30,7 +30,7 @@ struct ChartValues: Sendable, Equatable {
     /// - Parameter underlayMTU: that of the leader's NIC. It counts only for a new cluster.
     /// - Returns: the values that can't take effect.
     func apply(
-        to edit: inout TopologyEdit, serviceNetworks: [String], nodeAddresses: [IPAddress], underlayMTU: Int? = nil
+        to edit: inout TopologyEdit, serviceNetworks: [String], underlayMTU: Int? = nil
     ) throws -> [Problem] {
         let (tenant, current) = (ChartPod.tenant, edit.base)
         let wanted = try objects(serviceNetworks: serviceNetworks)
@@ -72,17 +72,7 @@ struct ChartValues: Sendable, Equatable {
 
         var router = current.routers[wantedRouter.path] ?? wantedRouter
         (router.outside, router.hostBGP) = (.hosts, wantedRouter.hostBGP)
-        // Until an upgrade is finished, pods reach only the listed Nodes.
-        let listed = cluster.settings.hasDedicatedHosts ? [] : nodeAddresses
-        let reach = wantedRouter.reach + Self.reach(for: listed, besides: wantedRouter.reach)
-        router.reach = Array(reach.prefix(Outside.mostEntries))
-        if reach.count > Outside.mostEntries {
-            problems.append(
-                Problem(
-                    "reach",
-                    "would need \(reach.count) of \(Outside.mostEntries) entries, so pods can't reach all nodes",
-                    remedy: "add the nodes' networks to this value"))
-        }
+        router.reach = wantedRouter.reach
         func routes(_ cluster: KubernetesCluster?) -> [Route] {
             (cluster?.settings.serviceNetworks ?? []).map { Route(destination: $0, nextHop: .reject) }
         }
@@ -91,15 +81,6 @@ struct ChartValues: Sendable, Equatable {
             router.routes.filter { !obsolete.contains($0) } + routes(cluster).filter { !router.routes.contains($0) }
         edit.put(router)
         return problems
-    }
-
-    private static func reach(for addresses: [IPAddress], besides given: [Reach]) -> [Reach] {
-        Set(addresses).filter { address in !given.contains { $0.transport == nil && $0.network.contains(address) } }
-            .sorted().map {
-                var reach = Reach.blank
-                reach.network = Prefix($0, length: $0.family.width)
-                return reach
-            }
     }
 
     /// Reads the values as a manifest, so that they have its syntax and its validation.

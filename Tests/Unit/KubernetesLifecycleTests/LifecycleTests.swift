@@ -104,13 +104,13 @@ struct LifecycleTests {
         func apply(_ json: Value, services: String) throws -> (changes: Int, problems: [String]) {
             var edit = TopologyEdit(topology)
             let problems = try ChartValues(["data": ["values.json": json]]).apply(
-                to: &edit, serviceNetworks: [services], nodeAddresses: node.addresses)
+                to: &edit, serviceNetworks: [services])
             topology = edit.topology
             return (edit.changed.count, problems.map(\.object))
         }
         let router = DevicePath(tenant: "kubernetes", name: "gw")
         _ = try apply(#"{"podNetworks":["10.244.0.0/16"]}"#, services: "10.96.0.0/16")
-        #expect(topology.routers[router]?.reach.map(\.network.description) == ["192.0.2.1/32"])
+        #expect(topology.routers[router]?.reach.isEmpty == true)
         topology.routers[router]?.routes.append(Route(destination: .all(.ipv6), nextHop: .blackhole))
         #expect(try apply(#"{"podNetworks":["10.244.0.0/16"]}"#, services: "10.96.0.0/16") == (0, []))
         #expect(
@@ -128,7 +128,7 @@ struct LifecycleTests {
             var edit = TopologyEdit(topology)
             let json = Value.string(#"{"podNetworks":["10.244.0.0/16"]\#(values)}"#)
             _ = try ChartValues(["data": ["values.json": json]]).apply(
-                to: &edit, serviceNetworks: ["10.96.0.0/16"], nodeAddresses: [], underlayMTU: detected)
+                to: &edit, serviceNetworks: ["10.96.0.0/16"], underlayMTU: detected)
             topology = edit.topology
             return topology.zones["default"]?.underlayMTU
         }
@@ -141,7 +141,7 @@ struct LifecycleTests {
         let json: Value = #"{"podNetworks":["10.244.0.0/16"],"restrictWorkers":true,"routedNetworks":["10.9.0.0/16"]}"#
         var edit = TopologyEdit(Topology())
         let problems = try ChartValues(["data": ["values.json": json]]).apply(
-            to: &edit, serviceNetworks: ["10.96.0.0/16"], nodeAddresses: node.addresses)
+            to: &edit, serviceNetworks: ["10.96.0.0/16"])
         let settings = try #require(edit.topology.kubernetesCluster(of: "kubernetes")).settings
         #expect(problems.isEmpty && settings.hasDedicatedHosts && settings.restrictsLearners)
         #expect(settings.routedNetworks.map(\.description) == ["10.9.0.0/16"])

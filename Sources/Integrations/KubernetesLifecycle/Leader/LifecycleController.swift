@@ -104,7 +104,7 @@ package struct LifecycleController: Reconciler {
             let values = try watches.values.current().first
             await attempt("apply the chart's values", remedy: "correct them with helm upgrade") {
                 guard let values else { throw KubernetesError("the ConfigMap \(ChartValues.name) is missing") }
-                alarms += try await apply(values, nodes).map {
+                alarms += try await apply(values).map {
                     Alarm(
                         .kubernetesNode, about: $0.object, "the chart's value \($0.object) \($0.reason)",
                         remedy: $0.remedy)
@@ -157,7 +157,7 @@ package struct LifecycleController: Reconciler {
         return info
     }
 
-    private mutating func apply(_ values: ChartValues, _ nodes: [KubernetesNode]) async throws -> [Problem] {
+    private mutating func apply(_ values: ChartValues) async throws -> [Problem] {
         var networks = values.serviceNetworks
         if networks.isEmpty {
             let watch =
@@ -175,10 +175,7 @@ package struct LifecycleController: Reconciler {
         let isNew = replica.state.topology.kubernetesCluster(of: ChartPod.tenant) == nil
         let mtu = isNew ? try await node.underlayMTU() : nil
         return try await write { draft in
-            try draft.edit {
-                try values.apply(
-                    to: &$0, serviceNetworks: networks, nodeAddresses: nodes.flatMap(\.addresses), underlayMTU: mtu)
-            }
+            try draft.edit { try values.apply(to: &$0, serviceNetworks: networks, underlayMTU: mtu) }
         }
     }
 
