@@ -1,6 +1,5 @@
 """Stopped clusters and snapshots of every release open with all their data, and are migrated to a format that this version works in."""
 
-import json
 import shlex
 import shutil
 import sqlite3
@@ -14,12 +13,12 @@ from harness.scripts import released_binary
 from harness.settings import BINARY, RELEASES, SYSTEM
 from harness.waiting import wait_until
 from pytest import mark, param
-from released import differences
+from released import differences, recorded_answer
 
 pytestmark = [mark.compatibility, mark.quick]
 FIXTURES = Path(__file__).parent / "Fixtures"
 VOTERS = ["n1", "n2", "n3"]
-# The format that each release writes, and the one that older data is migrated to.
+# The formats of the releases whose data is migrated, and the format that it gets.
 FORMATS = {"0.2.0": 2, "0.3.0": 4, "0.4.0": 9, "0.5.0": 14, "0.6.0": 15}
 MIGRATED = 16
 
@@ -72,7 +71,7 @@ def check_data(cluster: IsolatedCluster, version: str) -> None:
     assert len(wait_until(digests, "the same applied index on all nodes")) == 1
     voters = FIXTURES / version / "voters"
     for name in cluster.processes:
-        for path, recorded in json.loads((voters / "answers.json").read_text()).items():
+        for path, recorded in recorded_answer(voters / "answers.json").items():
             status, found = cluster.get(name, path)
             assert status == 200, found
             if path == "/v1/history":

@@ -47,6 +47,11 @@ def isolate():
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
 
 
+def recorded_answer(file):
+    """What a release answered. The history describes stored changes by manifest keys, one of which 0.8 has renamed."""
+    return json.loads(file.read_text().replace('"floatingAddresses ', '"floatingIPs '))
+
+
 def by_name(items):
     """Items of a list by name, or by place where they have none."""
     return {item.get("name", at) if isinstance(item, dict) else at: item for at, item in enumerate(items)}
@@ -75,7 +80,7 @@ def compare(c, node, release, of_cluster):
         if status != 200:
             problems.append(f"{path}: status {status}")
             continue
-        recorded = json.loads(file.read_text())
+        recorded = recorded_answer(file)
         if path == "/v1/cluster/clients":
             # Client certificates last 825 days at most, and expired ones aren't listed.
             recorded = [client for client in recorded if client["expires"] > time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())]
