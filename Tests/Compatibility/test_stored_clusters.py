@@ -13,7 +13,7 @@ from harness.scripts import released_binary
 from harness.settings import BINARY, RELEASES, SYSTEM
 from harness.waiting import wait_until
 from pytest import mark, param
-from released import differences, recorded_answer
+from released import differences, recorded_answer, same_page
 
 pytestmark = [mark.compatibility, mark.quick]
 FIXTURES = Path(__file__).parent / "Fixtures"
@@ -72,11 +72,9 @@ def check_data(cluster: IsolatedCluster, version: str) -> None:
     voters = FIXTURES / version / "voters"
     for name in cluster.processes:
         for path, recorded in recorded_answer(voters / "answers.json").items():
-            status, found = cluster.get(name, path)
+            status, found = cluster.get(name, same_page(path, recorded))
             assert status == 200, found
-            if path == "/v1/history":
-                found = [change for change in found if change["revision"] <= recorded[0]["revision"]]
-            elif "items" in recorded:
+            if "items" in recorded:
                 # A page also has the cluster's revision, which the migration raises.
                 recorded, found = recorded["items"], found["items"]
             assert differences(recorded, found, path) == [], name

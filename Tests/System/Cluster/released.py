@@ -52,6 +52,11 @@ def recorded_answer(file):
     return json.loads(file.read_text().replace('"floatingAddresses ', '"floatingIPs '))
 
 
+def same_page(path, recorded):
+    """The request for a recorded answer. The history has grown since, at least by the migration."""
+    return f"{path}?before={recorded[0]['revision'] + 1}" if path == "/v1/history" else path
+
+
 def by_name(items):
     """Items of a list by name, or by place where they have none."""
     return {item.get("name", at) if isinstance(item, dict) else at: item for at, item in enumerate(items)}
@@ -76,11 +81,11 @@ def compare(c, node, release, of_cluster):
     problems = []
     for file in files:
         path = f"/{file.relative_to(release).with_suffix('')}"
-        status, found = c.get(node, path)
+        recorded = recorded_answer(file)
+        status, found = c.get(node, same_page(path, recorded))
         if status != 200:
             problems.append(f"{path}: status {status}")
             continue
-        recorded = recorded_answer(file)
         if path == "/v1/cluster/clients":
             # Client certificates last 825 days at most, and expired ones aren't listed.
             recorded = [client for client in recorded if client["expires"] > time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())]
