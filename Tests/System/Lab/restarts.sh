@@ -143,6 +143,7 @@ for s in kept:
 print("talking", flush=True)
 echoes, lost = 0, set()
 while not os.path.exists(sys.argv[2]):
+    open(sys.argv[3], "w").close()
     for number, s in enumerate(kept):
         if number in lost:
             continue
@@ -150,7 +151,8 @@ while not os.path.exists(sys.argv[2]):
             s.sendall(b"x")
             if s.recv(1) != b"x":
                 lost.add(number)
-        except OSError:
+        except OSError as error:
+            print("connection", number, "failed:", error, flush=True)
             lost.add(number)
         echoes += 1
 print("kept", len(kept) - len(lost), "lost", len(lost), "echoes", echoes)
@@ -201,7 +203,7 @@ cp "$work/vm" "$work/out"
 [ "$took" -le "$serves" ] || fail "not served again within $serves ms"
 
 # One node after the other, while connections are busy.
-at acme/web/vm python3 "$work/talk.py" 100 "$work/enough" >"$work/talk" 2>&1 &
+at acme/web/vm python3 "$work/talk.py" 100 "$work/enough" "$work/round" >"$work/talk" 2>&1 &
 talk=$!
 says "$work/talk" talking 20 || { cp "$work/talk" "$work/out"; fail "connections under load"; }
 # A crash of the userspace datapath loses the connections that have no record yet.
@@ -212,6 +214,9 @@ are_replicated() {
 eventually 60 are_replicated || fail "no records"
 for host in h1 h2 h3; do
     quietly "$selvage" lab kill $host --lab $lab && quietly "$selvage" lab start $host --lab $lab || fail "$host"
+    # Otherwise a segment's retransmissions could fall into two restarts in turn, and exceed the client's timeout.
+    rm -f "$work/round"
+    eventually 60 test -e "$work/round" || fail "traffic did not resume after the restart of $host"
     sleep 3
 done
 touch "$work/enough"
