@@ -67,4 +67,24 @@ import Wire
         #expect(open.breaches(of: "t").isEmpty && open.futureBreaches(of: "t").count == 1)
         #expect(guarded.futureBreaches(of: "t").isEmpty)
     }
+
+    @Test func `a DNAT rule's server is reachable at its own address, although its other traffic gets SNAT`() throws {
+        let topology = try draw(
+            """
+            hosts: { h1: { address: 192.0.2.1 } }
+            tenants:
+              t:
+                bridges:
+                  db: { subnet: 10.0.2.0/24, ports: { dns: { address: 10.0.2.21/24 } } }
+                  out: { subnet: 203.0.113.0/24, ports: { client: { address: 203.0.113.99/24 } } }
+                routers:
+                  gw:
+                    links: [db, out]
+                    nat:
+                      - { protocol: udp, source: 198.51.100.7, destination: 203.0.113.10, destinationPort: 53, action: dnat 10.0.2.21 }
+                      - { source: 10.0.2.0/24, outPort: gw/out, action: masquerade }
+                expect: [client cannot reach 10.0.2.21 udp 53, client cannot reach 10.0.2.21 udp 54]
+            """)
+        #expect(topology.breaches(of: "t").map(\.expectation) == ["client cannot reach 10.0.2.21 udp 53"])
+    }
 }
