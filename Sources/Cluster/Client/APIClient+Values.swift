@@ -46,7 +46,9 @@ extension APIClient {
         let bytes = try body.map { Array(try JSONEncoder().encode($0)) } ?? []
         let response = try await call(method, path, query: query, body: bytes)
         do { return try JSONDecoder().decode(type, from: Data(response.body)) } catch {
-            throw ClientError("this version can't read the node's response: \(error)")
+            throw ClientError(
+                "this version can't read the node's response (\(error))",
+                "use the selvage command of the node's version, or upgrade the node")
         }
     }
 

@@ -15,7 +15,7 @@ package struct ClientError: ExplainedError, Sendable {
     /// Whether the request was sent, so that the server may have acted on it.
     package private(set) var wasSent = false
 
-    init(_ reason: String) { explanation = Explanation(reason) }
+    init(_ reason: String, _ remedy: String? = nil) { explanation = Explanation(reason, remedy) }
 
     /// - Parameter failure: continues a sentence about the server.
     init(afterSending failure: String) {

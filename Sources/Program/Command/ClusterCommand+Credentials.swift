@@ -112,14 +112,8 @@ extension ClusterCommand {
         }
 
         private func revokeClient(_ text: String) async throws {
-            let answer: ClientAnswer
-            do {
-                answer = try await client.value(
-                    "POST", "/v1/cluster/clients/revoke", body: try await revocation(of: text))
-            } catch let refusal as APIRefusal where refusal.status == 404 {
-                throw Complaint(
-                    "this node can't revoke certificates", remedy: "upgrade all nodes, then selvage cluster upgrade")
-            }
+            let answer: ClientAnswer = try await client.value(
+                "POST", "/v1/cluster/clients/revoke", body: try await revocation(of: text))
             if answer.name == nil {
                 note("warning: the cluster has no record of this serial, so check it for typos")
             }

@@ -50,6 +50,9 @@ def test_a_node_refuses_older_peers_and_names_the_remedy(cluster):
     wait_until(lambda: any(refusal in line and remedy in line for line in cluster.status("n3")["refusals"]), "the refusal")
     wait_until(lambda: all(f"{refusal}: {remedy}" in cluster.log(name) for name in ("n1", "n2")), "the remedy in the old nodes' logs")
     assert not cluster.status("n3").get("leader")
+    advice = "n1, n2 last ran a version that is too old"
+    wait_until(lambda: advice in cluster.log("n3"), "the reason why n3 has no leader")
+    assert "cluster recover" not in cluster.log("n3") and "n3 runs version" not in cluster.log("n3")
 
     replace_all(cluster, ["n1", "n2", "n3"])
     await_migration(cluster)

@@ -38,12 +38,14 @@ import Wire
     }
 
     @Test func `the alarm names the nodes that block the migration`() {
-        let one = Migration.alarm(state(["0.8.0", "0.7.0", "0.4.0"]), own: "0.8.0")
+        let one = Migration.alarm(state(["0.8.0", "0.7.0", "0.4.0"]), on: NodeID(1), own: "0.8.0")
         #expect(one.cause.hasSuffix("because n3 runs version 0.4.0") && one.remedy.hasSuffix("cluster remove n3"))
-        let two = Migration.alarm(state(["0.8.0", "0.6.0", "0.4.0"]), own: "0.8.0")
-        #expect(two.cause.hasSuffix("n2 runs version 0.6.0, n3 runs version 0.4.0"))
+        let two = Migration.alarm(state(["0.4.0", "0.6.0", "0.4.0"]), on: NodeID(1), own: "0.8.0")
+        #expect(two.cause.hasSuffix("because n2 runs version 0.6.0, n3 runs version 0.4.0"))
         #expect(two.remedy.hasPrefix("install version 0.8.0 on n2, n3"))
-        #expect(Migration.alarm(state(["0.8.0", "0.7.0"]), own: "0.8.0").remedy.hasSuffix("selvage cluster upgrade"))
+        #expect(
+            Migration.alarm(state(["0.8.0", "0.7.0"]), on: NodeID(1), own: "0.8.0").remedy.hasSuffix(
+                "selvage cluster upgrade"))
     }
 
     @Test func `a peer that is too old is told the remedy, and one of the previous release takes part`() async throws {

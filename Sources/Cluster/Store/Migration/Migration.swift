@@ -17,9 +17,10 @@ package enum Migration {
     }
 
     /// The alarm of a node that runs version `own`, in a cluster that needs the migration.
-    package static func alarm(_ state: ClusterState, own: String) -> Alarm {
+    package static func alarm(_ state: ClusterState, on node: NodeID, own: String) -> Alarm {
         let cause = "the cluster's data has format \(state.format)"
-        let behind = state.nodes(without: format)
+        // Without a leader, this node's own record still shows its previous version.
+        let behind = state.nodes(without: format).filter { $0.id != node }
         guard let first = behind.first else {
             return Alarm(
                 .oldFormat, "\(cause), and isn't migrated to format \(format) yet",

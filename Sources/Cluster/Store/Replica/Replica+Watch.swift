@@ -255,6 +255,15 @@ extension Replica {
                 .leader, "\(cause): the voters can't elect one, or can't reach this node at \(configuration.address)",
                 remedy: "check that address and its firewall; selvage status on the voters shows their problems")
         }
+        // Such voters may be a healthy majority, so a recovery would split the cluster.
+        let old = withState { $0.nodes(without: Migration.format) }.map(\.name).filter(missing.contains)
+        if !old.isEmpty {
+            return Alarm(
+                .leader, "\(cause): the voters \(old.joined(separator: ", ")) last ran a version that is too old",
+                remedy:
+                    "install version \(configuration.program) on all hosts, or put the previous version back on \(name)"
+            )
+        }
         return Alarm(
             .leader, "\(cause): it can't reach the voters \(missing.joined(separator: ", "))",
             remedy: "start their nodes, or open TCP port \(configuration.listen.port) to them; "

@@ -5,6 +5,7 @@ import Log
 import NIOCore
 import NIOPosix
 import TLS
+import Wire
 
 /// The connections to another node, one per lane. Each opens when there is something to send, and reopens after a failure.
 /// Confined to the transport's loop.
@@ -339,7 +340,9 @@ private final class LinkHandler: ChannelInboundHandler {
     }
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
-        if failure == nil { failure = LinkFailure(connectionFailure(error)) }
+        let isUnreadable = !isWelcome && error is MalformedBytes
+        let reason = isUnreadable ? "its greeting can't be read; its version may be too old" : connectionFailure(error)
+        if failure == nil { failure = LinkFailure(reason) }
         context.close(promise: nil)
     }
 

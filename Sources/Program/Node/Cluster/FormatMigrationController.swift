@@ -28,7 +28,7 @@ struct FormatMigrationController: NodeService {
         if state.needsMigration { pass.pollCluster() }
         guard state.needsMigration, let own = state.nodes[replica.id] else { return replica.alarms.clear(.oldFormat) }
         guard let leader, Migration.isDue(on: own.id, leader: leader, state) else {
-            return replica.alarms.raise(Migration.alarm(state, own: Founding.version))
+            return replica.alarms.raise(Migration.alarm(state, on: own.id, own: Founding.version))
         }
         do {
             try await fileThread.run {
