@@ -71,6 +71,20 @@ extension ConnectionCollector {
         return tracker.add(wanted, now: now)
     }
 
+    /// Adds a missing reservation to a client's zone, built from the translation row that a reply matches. After the client has moved
+    /// to another edge, the server's entry may still send replies without NAT, and such a reply is delivered only if the client's
+    /// new zone has an entry for it. Returns whether a reservation was added.
+    func reserve(forReply tuple: ConnectionTuple, in zone: UInt16, now: UInt64) -> Bool {
+        withBatch(now) { batch in
+            let rows = batch.view.fabric.routers.filter { $0.translation >= 0 }.compactMap {
+                state.translationRow(ofReply: tuple, zone: $0.tag, now: now)
+            }
+            return reservations(for: rows, in: [zone], &batch).contains {
+                $0.label.isClient && tracker.add($0, now: now)
+            }
+        }
+    }
+
     /// Removes a server's entry that an earlier connection has left behind, and rebuilds it from the current connection's
     /// record if that is answered. Letting the request commit a new entry wouldn't be enough: a UDP entry would begin as
     /// unanswered and expire too soon, and conntrack creates no entry for a FIN.

@@ -136,6 +136,8 @@ extension PacketThread {
         let isUnknown = !simulator.verdict.missed.isEmpty
         let mayHaveEntry = key.ipProtocol == IPProtocol.tcp && (isUnknown || pass.kind == .reply)
         return collector.restore(for: key, pass, at: id, mayHaveEntry: mayHaveEntry, now: now)
+            || pass.kind == .reply && simulator.verdict.outputs.isEmpty
+                && collector.reserve(forReply: key.tuple, in: pass.zone, now: now)
     }
 
     /// Sends a packet through the datapath's conntrack lookup again, after the node has changed its entry. Only one repeat is
