@@ -43,7 +43,7 @@ sed 's|bridge: db }|bridge: db, address: 10.0.1.129/25 }|' "$work/good.yaml" | r
 sed 's|10.0.2.0/24|10.0.2.0/240|' "$work/good.yaml" | refused "a wrong prefix" "prefix length over 32"
 refused "an empty file" "the file is empty" </dev/null
 head -c 31457280 /dev/urandom | tr -dc '[:print:]\n' | head -c 10485760 | refused "noise" "more than"
-head -c 100000 /dev/urandom | refused "bytes that are no text" "not text"
+head -c 100000 /dev/urandom | refused "bytes that are no text" "save it as UTF-8"
 
 # A ring of routers whose routes send packets round: taken, and each packet ends by its TTL or by the loop guard.
 python3 - "$work/good.yaml" >"$work/ring.yaml" <<'P'

@@ -39,7 +39,7 @@ for path in sys.argv[2:]:
     with open(path) as example:
         parts = sections(example.read(), 0)
     lab = sections(parts["lab"], 2)
-    if parts.keys() <= {"tunnel", "tenants", "lab"} and lab.keys() <= {"hosts", "machines", "expect", "lans"}:
+    if parts.keys() <= {"tunnel", "tenants", "lab"} and lab.keys() <= {"hosts", "workloads", "expect", "lans"}:
         del lab["hosts"]
         clusters.setdefault(parts.get("tunnel", "vxlan").split()[0], Cluster()).take(name, parts["tenants"], lab)
     else:
