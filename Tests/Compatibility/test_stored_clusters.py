@@ -15,7 +15,7 @@ from harness.waiting import wait_until
 from pytest import mark, param
 from released import differences, recorded_answer, same_page
 
-pytestmark = [mark.compatibility, mark.quick]
+pytestmark = mark.compatibility
 FIXTURES = Path(__file__).parent / "Fixtures"
 VOTERS = ["n1", "n2", "n3"]
 # The formats of the releases whose data is migrated, and the format that it gets.
@@ -24,7 +24,7 @@ MIGRATED = 16
 
 
 def releases(in_ci: str | None = None) -> list:
-    return [param(version, marks=[mark.long] * (version != in_ci)) for version in RELEASES]
+    return [param(version, marks=mark.quick if version == in_ci else mark.long) for version in RELEASES]
 
 
 def query(file: Path, statement: str):

@@ -84,6 +84,8 @@ def pytest_collection_modifyitems(config, items):
         items[:] = [item for item in items if not needs_userspace(item)]
     for item in items:
         is_long = item.get_closest_marker("long")
+        if is_long and item.get_closest_marker("quick"):
+            raise pytest.UsageError(f"{item.nodeid} is marked both quick and long, so make test would run it: remove one marker")
         if not is_long and not item.get_closest_marker("quick"):
             item.add_marker("system")
         if group := group_of(item):
