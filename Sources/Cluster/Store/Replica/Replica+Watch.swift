@@ -246,6 +246,15 @@ extension Replica {
 
     private var leaderAlarm: Alarm {
         let cause = "\(name) has no leader, so it receives no changes"
+        // Such voters may be a healthy majority, so a recovery would split the cluster.
+        let old = withState { $0.nodes(without: Migration.format) }.filter { $0.id != id && $0.role == .voter }
+        if !old.isEmpty {
+            let names = old.map(\.name).joined(separator: ", ")
+            return Alarm(
+                .leader, "\(cause): the voters \(names) last ran a version that is too old",
+                remedy: "install version \(configuration.program) on all hosts, and let them reach each other; "
+                    + "or put the previous version back on \(name)")
+        }
         let missing = raft.members.voters.filter { $0 != id && !transport.isConnected($0) }.map(transport.name(of:))
         if missing.isEmpty, let own = ownShortfall {
             return Alarm(.leader, "\(cause): \(own.cause)", remedy: own.remedy)
@@ -254,15 +263,6 @@ extension Replica {
             return Alarm(
                 .leader, "\(cause): the voters can't elect one, or can't reach this node at \(configuration.address)",
                 remedy: "check that address and its firewall; selvage status on the voters shows their problems")
-        }
-        // Such voters may be a healthy majority, so a recovery would split the cluster.
-        let old = withState { $0.nodes(without: Migration.format) }.map(\.name).filter(missing.contains)
-        if !old.isEmpty {
-            return Alarm(
-                .leader, "\(cause): the voters \(old.joined(separator: ", ")) last ran a version that is too old",
-                remedy:
-                    "install version \(configuration.program) on all hosts, or put the previous version back on \(name)"
-            )
         }
         return Alarm(
             .leader, "\(cause): it can't reach the voters \(missing.joined(separator: ", "))",
