@@ -18,9 +18,9 @@ MUTANT_RUNS = {"raft": 20_000, "flows": 1000, "keys": 1000, "tracking": 100}
 SCENARIOS = Path(__file__).with_name("Scenarios")
 # Each mode's fixed seeds start at 1. A new seed searches further, because its failures block nothing.
 MODE_RUNS = {"--dense": by_depth(10, 160), "--edges": by_depth(10, 125), "--stalls": by_depth(10, 100)}
-# Fixed seeds that meet a defect, and the scenario in KnownDefects whose comment names its cause.
+# Fixed seeds that meet a defect: the scenario in KnownDefects whose comment names its cause, or else the symptom.
 KNOWN_SEEDS = {
-    ("--edges", 69): "collided-handshake-at-another-edge-loses-its-firewall-rows",
+    ("--dense", 138): "a UDP session to a published port takes the server's tuple from another host's session",
 }
 SHRINKING_SECONDS = 600
 
