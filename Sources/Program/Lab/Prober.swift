@@ -2,7 +2,6 @@
 import Glibc
 import Linux
 import Manifest
-import Synchronization
 import Wire
 
 /// Tests whether a namespace can reach an address: by ICMP echo, TCP or UDP, with ordinary sockets.
@@ -34,10 +33,10 @@ struct Prober: Sendable {
             repeat {
                 sequence += 1
                 let began = monotonicNanoseconds()
-                if try once(sequence) {
+                if let socket = try once(sequence) {
                     let took = Double(monotonicNanoseconds() - began) / 1e6
                     guard let seenAs, let listener else { return took }
-                    let seen = listener.nextPeer()
+                    let seen = listener.source(reportedOn: socket, within: Int32(patienceMilliseconds))
                     if let seen, seen != seenAs { throw UnexpectedSource(seen: seen) }
                     return seen == nil ? nil : took
                 }
@@ -49,7 +48,8 @@ struct Prober: Sendable {
         }
     }
 
-    private func once(_ sequence: UInt16) throws -> Bool {
+    /// Makes one attempt. Returns its socket if it has succeeded; the answer of a TCP or UDP listener is still unread.
+    private func once(_ sequence: UInt16) throws -> Descriptor? {
         switch probe {
         case .icmp: try echo(sequence)
         case .tcp(let port): try connect(port)
@@ -67,7 +67,7 @@ struct Prober: Sendable {
         return socket
     }
 
-    private func echo(_ sequence: UInt16) throws -> Bool {
+    private func echo(_ sequence: UInt16) throws -> Descriptor? {
         let isV6 = address.family == .ipv6
         let socket = try open(Int32(SOCK_RAW.rawValue), isV6 ? 58 : 1)
         let identifier = UInt16.random(in: 1...UInt16.max)
@@ -80,14 +80,14 @@ struct Prober: Sendable {
             message[2] = UInt8(sum >> 8)
             message[3] = UInt8(sum & 0xff)
         }
-        guard send(message, socket, port: 0) else { return false }
+        guard send(message, socket, port: 0) else { return nil }
         let deadline = monotonicNanoseconds() + UInt64(Prober.tryMilliseconds) * 1_000_000
         var buffer = [UInt8](repeating: 0, count: 2048)
         while true {
             let now = monotonicNanoseconds()
             guard now < deadline,
                 waitReadable(socket.number, timeoutMilliseconds: Int32((deadline - now) / 1_000_000) + 1)
-            else { return false }
+            else { return nil }
             let count = recv(socket.number, &buffer, buffer.count, 0)
             let offset = isV6 ? 0 : Int(buffer[0] & 15) * 4
             guard count >= offset + 8 else { continue }
@@ -95,30 +95,30 @@ struct Prober: Sendable {
             if Array(buffer[offset..<offset + 2]) == wanted,
                 Array(buffer[offset + 4..<offset + 8]) == Array(message[4..<8])
             {
-                return true
+                return socket
             }
         }
     }
 
-    private func connect(_ port: UInt16) throws -> Bool {
+    private func connect(_ port: UInt16) throws -> Descriptor? {
         let socket = try open(Int32(SOCK_STREAM.rawValue), 0)
         let result = withAddress(port) { Glibc.connect(socket.number, $0, $1) }
-        if result == 0 { return true }
-        guard errno == EINPROGRESS else { return false }
+        if result == 0 { return socket }
+        guard errno == EINPROGRESS else { return nil }
         var poll = pollfd(fd: socket.number, events: Int16(POLLOUT), revents: 0)
-        guard Glibc.poll(&poll, 1, Prober.tryMilliseconds) > 0 else { return false }
+        guard Glibc.poll(&poll, 1, Prober.tryMilliseconds) > 0 else { return nil }
         var error: Int32 = 0
         var length = socklen_t(4)
         getsockopt(socket.number, SOL_SOCKET, SO_ERROR, &error, &length)
-        return error == 0
+        return error == 0 ? socket : nil
     }
 
-    private func exchange(_ port: UInt16) throws -> Bool {
+    private func exchange(_ port: UInt16) throws -> Descriptor? {
         let socket = try open(Int32(SOCK_DGRAM.rawValue), 0)
-        guard send([0x5e], socket, port: port) else { return false }
-        guard waitReadable(socket.number, timeoutMilliseconds: Prober.tryMilliseconds) else { return false }
-        var buffer = [UInt8](repeating: 0, count: 64)
-        return recv(socket.number, &buffer, buffer.count, 0) > 0
+        guard send([0x5e], socket, port: port) else { return nil }
+        guard waitReadable(socket.number, timeoutMilliseconds: Prober.tryMilliseconds) else { return nil }
+        var first: UInt8 = 0
+        return recv(socket.number, &first, 1, Int32(MSG_PEEK)) > 0 ? socket : nil
     }
 
     private func send(_ bytes: [UInt8], _ socket: Descriptor, port: UInt16) -> Bool {
@@ -195,26 +195,22 @@ private func setGroupInterface(_ socket: Int32, _ family: AddressFamily) {
     _ = setsockopt(socket, isV4 ? 0 : LinuxConstant.ipv6Level, isV4 ? 32 : 17, request, socklen_t(request.count))
 }
 
-/// Accepts TCP connections, or echoes UDP datagrams, until it is stopped.
+/// Answers each TCP connection or UDP datagram with its source address, until it is stopped. The client thus learns how its own
+/// packets arrived, even if health checks or other workloads use the port too.
 private final class EchoServer: Sendable {
     private let socket: Descriptor
     private let stopper: (Int32, Int32)
     private let thread: NamedThread
-    private let peers: Peers
+    /// The start of each answer, which distinguishes it from those of other servers.
+    private let prefix = "\(UInt64.random(in: 0...UInt64.max)) "
 
-    /// Source addresses that the listener saw, oldest first.
-    private final class Peers: Sendable {
-        let list = Mutex<[IPAddress]>([])
-    }
-
-    /// Removes and returns the oldest source address. Waits up to 200 ms for one.
-    func nextPeer() -> IPAddress? {
-        for _ in 0..<100 {
-            let peer = peers.list.withLock { $0.isEmpty ? nil : $0.removeFirst() }
-            if let peer { return peer }
-            usleep(2000)
-        }
-        return nil
+    /// The source address in the answer that a client's socket gets. `nil` if there is none, or if another server has sent it.
+    func source(reportedOn client: Descriptor, within milliseconds: Int32) -> IPAddress? {
+        guard waitReadable(client.number, timeoutMilliseconds: milliseconds) else { return nil }
+        var buffer = [UInt8](repeating: 0, count: 128)
+        let count = recv(client.number, &buffer, buffer.count, 0)
+        let answer = String(decoding: buffer.prefix(max(0, count)), as: UTF8.self)
+        return answer.hasPrefix(prefix) ? IPAddress(String(answer.dropFirst(prefix.count))) : nil
     }
 
     /// - Parameter address: the probed address. The listener joins it if it is a multicast group, and listens on all addresses
@@ -251,10 +247,8 @@ private final class EchoServer: Sendable {
         var ends: [Int32] = [0, 0]
         if pipe(&ends) < 0 { throw SystemError(errno, "create a pipe") }
         stopper = (ends[0], ends[1])
-        let peers = Peers()
-        self.peers = peers
-        thread = try NamedThread("sel-listener") { [number, readEnd = ends[0]] in
-            EchoServer.serve(number, readEnd, isTCP, peers)
+        thread = try NamedThread("sel-listener") { [number, prefix, readEnd = ends[0]] in
+            EchoServer.serve(number, readEnd, isTCP, prefix)
         }
     }
 
@@ -264,7 +258,7 @@ private final class EchoServer: Sendable {
         close(stopper.0)
     }
 
-    private static func serve(_ number: Int32, _ stop: Int32, _ isTCP: Bool, _ peers: Peers) {
+    private static func serve(_ number: Int32, _ stop: Int32, _ isTCP: Bool, _ prefix: String) {
         while true {
             var polls = [
                 pollfd(fd: number, events: Int16(POLLIN), revents: 0),
@@ -274,18 +268,24 @@ private final class EchoServer: Sendable {
             var buffer = [UInt8](repeating: 0, count: 2048)
             var address = sockaddr_storage()
             var length = socklen_t(MemoryLayout<sockaddr_storage>.size)
+            var connection: Int32 = -1
             withUnsafeMutablePointer(to: &address) { storage in
                 storage.withMemoryRebound(to: sockaddr.self, capacity: 1) { pointer in
                     if isTCP {
-                        let connection = accept(number, pointer, &length)
-                        if connection >= 0 { close(connection) }
+                        connection = accept(number, pointer, &length)
                     } else {
-                        let count = recvfrom(number, &buffer, buffer.count, 0, pointer, &length)
-                        if count >= 0 { _ = sendto(number, buffer, count, 0, pointer, length) }
+                        _ = recvfrom(number, &buffer, buffer.count, 0, pointer, &length)
                     }
                 }
             }
-            if let peer = read(address) { peers.list.withLock { $0.append(peer) } }
+            defer { if connection >= 0 { close(connection) } }
+            guard let peer = read(address) else { continue }
+            let answer = Array("\(prefix)\(peer)".utf8)
+            withUnsafePointer(to: address) { storage in
+                storage.withMemoryRebound(to: sockaddr.self, capacity: 1) { pointer in
+                    _ = sendto(isTCP ? connection : number, answer, answer.count, Int32(MSG_NOSIGNAL), pointer, length)
+                }
+            }
         }
     }
 }
