@@ -47,7 +47,8 @@ def test_the_guide_gives_guests_public_addresses(lan, work):
     lan.apply(next(block.text for block in BLOCKS if block.language == "yaml"))
     web, mail = start_guest(lan, 100, "web", "vmbr10", 443), start_guest(lan, 101, "mail", "vmbr11", 25)
     other = start_guest(lan, 102, "other", "vmbr11")
-    slaac = wait_until(lambda: sh(web, "ip -6 -brief address show scope global -tentative").split()[2].split("/")[0], "SLAAC", 20 * SLOWNESS)
+    addresses = wait_until(lambda: sh(web, "ip -6 -brief address show scope global -tentative").split()[2:], "SLAAC", 20 * SLOWNESS)
+    slaac = addresses[0].split("/")[0]
 
     for guest, name, address, port in (web, "web", "203.0.113.2", 443), (web, "web", slaac, 443), (mail, "mail", "192.0.2.65", 25):
         far = FAR[6 if ":" in address else 4]
