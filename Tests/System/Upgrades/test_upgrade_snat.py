@@ -1,5 +1,6 @@
 """Connections through router SNAT survive a rolling upgrade from the last release, and its rollback."""
 
+from functools import partial
 from itertools import count, product
 
 from cluster import SLOWNESS
@@ -28,8 +29,11 @@ def test_connections_on_lent_ports_survive(lan, order):
     def open_more_and_check():
         for host in lan.processes:
             wait_until(lambda host=host: lan.get(host, "/readyz")[0] == 200, f"readiness of {host}", 30 * SLOWNESS)
-        # A restarted node first has to lease ports for rows. TCP waits for that, unless a lent block serves it.
         connections.extend(site.connect_out(family, TCP, SNAT, source_port=next(unlent_ports)) for family in FAMILIES)
+        # A restarted node drops the packets that need a port for rows until it has leased some. TCP can get a port from a lent
+        # block meanwhile, but UDP to a high port can't, so it shows when the lease is there.
+        for family in FAMILIES:
+            connections.append(wait_until(partial(site.connect_out, family, UDP, SNAT), "SNAT ports for rows"))
         connections.extend(site.connect_by_snat(*kind) for kind in product(FAMILIES, PROTOCOLS) for _ in range(5))
         for connection in connections:
             connection.reply()
