@@ -113,8 +113,9 @@ extension Simulator {
     }
 
     /// Whether a port has moved to another host. Call this for a port whose packets still arrive on this host.
-    private func isLingering(_ port: PortIndex) -> Bool {
-        fabric.ports[Int(port.value)].attachment == .remote
+    /// It is `mutating` because a call would otherwise copy the simulator.
+    private mutating func isLingering(_ port: PortIndex) -> Bool {
+        portRecords[Int(port.value)].attachment == .remote
     }
 
     /// Drops a packet from a port that has moved to another host, if it would begin a translated connection that needs a
