@@ -61,7 +61,7 @@ LONG_SUITES = parity upgrade operation integrations platforms guests fuzz races
 .NOTPARALLEL:
 
 build: setup-build   ## build the binary (CONFIG=debug for a debug one)
-	@[ -e $(BIN) ] || echo 'The first build takes 5 to 10 minutes on two cores. Later builds compile only what has changed.'
+	@[ -e $(BIN) ] || echo 'The first build takes up to 20 minutes on two cores. Later builds compile only what has changed.'
 	$(if $(BUILT),@true,$(BUILD) --product selvage)
 
 help:                ## this list
