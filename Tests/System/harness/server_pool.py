@@ -1,5 +1,6 @@
 """Three hosts, a pool of two servers on n3, and connections whose both ends a test controls."""
 
+import resource
 import socket
 import sqlite3
 from contextlib import closing
@@ -49,6 +50,8 @@ class ServerPool:
     """A subclass sets `client`, and applies the tenant `shop`."""
 
     def __init__(self, lan):
+        # Tests keep over a thousand connections open.
+        resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
         lan.build(3)
         self.lan, self.servers = lan, [VM(lan, f"server{n}", "n3", 2, 10 + n, security="web") for n in (1, 2)]
         self.source_ports = count(20_000)

@@ -1,6 +1,5 @@
 """A provider's router with several uplinks and ECMP, in front of a tenant's VIPs, floating IPs and SNAT."""
 
-import resource
 import socket
 
 import hosts
@@ -26,8 +25,6 @@ class UplinkSite(ServerPool):
 
     def __init__(self, lan, exits=UPLINKS, snat_ports=None):
         super().__init__(lan)
-        # Tests keep over a thousand connections open.
-        resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
         self.client = lan.places["client"] = hosts.Place()
         sh(self.client, f"""sysctl -q net.ipv4.conf.all.rp_filter=0 net.ipv4.conf.default.rp_filter=0 net.ipv4.fib_multipath_hash_policy=1
             ip address add {CLIENT[4]} dev lo; ip address add {CLIENT[6]} dev lo""")
