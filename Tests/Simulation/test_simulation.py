@@ -20,7 +20,7 @@ SCENARIOS = Path(__file__).with_name("Scenarios")
 MODE_RUNS = {"--dense": by_depth(10, 160), "--edges": by_depth(10, 125), "--stalls": by_depth(10, 100)}
 # Fixed seeds that meet a defect: the scenario in KnownDefects whose comment names its cause, or else the symptom.
 KNOWN_SEEDS = {
-    ("--dense", 138): "a UDP session to a published port takes the server's tuple from another host's session",
+    ("--dense", 138): "after a flush, one source port at two hosts' published ports gives two UDP sessions one server tuple",
 }
 SHRINKING_SECONDS = 600
 

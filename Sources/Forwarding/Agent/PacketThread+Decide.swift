@@ -65,9 +65,11 @@ extension PacketThread {
         if let request = simulator.blockRequest { provideBlock(for: request, packet, at: port, thread) }
         reservedLabel = nil
         guard let ruling = findOwner(of: packet, at: port, attempt, thread) else { return .forLookup }
-        if ruling.waits {
+        // A packet that lacks its next hop's MAC waits for that first, and queries afterwards. One that is dropped below gets no
+        // such second attempt.
+        if ruling.waits, simulator.verdict.wait == nil || comesTooEarly(packet.key, at: port) {
             if holdsForState(packet, at: port, attempt, asksAgain: ruling.action != .query) { return .forState }
-            if ruling.action == .require, simulator.verdict.wait == nil { simulator.refuse(.notCaughtUp) }
+            if ruling.action == .require { simulator.refuse(.notCaughtUp) }
         }
         if comesTooEarly(packet.key, at: port) || refusesNewConnections && simulator.verdict.beginsConnection {
             simulator.refuse(.notCaughtUp)

@@ -34,9 +34,7 @@ extension PacketThread {
     private func mayWaitForState(_ port: Tag, asksAgain: Bool) -> Bool {
         // Read single fields: a copy of the verdict would copy all its lists.
         let isFragment = simulator.verdict.missed.contains { if case .fragment = $0 { true } else { false } }
-        guard isFragment || epoch.replication != nil && epoch.hasPeers, simulator.verdict.wait == nil else {
-            return false
-        }
+        guard isFragment || epoch.replication != nil && epoch.hasPeers else { return false }
         if !stateQueryQueue.hasRoom(for: port) { noteFullQueue(at: port) }
         let isAdmitted =
             asksAgain
