@@ -125,7 +125,7 @@ works("a majority is lost, and the survivor has recovered")
 remote = "selvage get ports --server 192.0.2.3:7421 --ca authorities.pem"
 on("n1", "selvage cluster keys create ci --role tenant:acme > ci.key")
 on("n1", "selvage cluster certs --rotate")
-on("n1", "selvage cluster certs --issue alice")
+on("n1", "selvage cluster certs create alice")
 on("n1", "selvage cluster certs --rotate --grace-days 0")
 wait_for(lambda: len(json.loads(on("n3", "selvage cluster certs -o json"))["authorities"]) == 1, 60, "the end of the rotation")
 on("n1", "selvage cluster keys create ci --role tenant:acme --renew > ci.key")
